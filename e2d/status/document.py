@@ -20,7 +20,8 @@ from typing import TYPE_CHECKING
 from attrs import asdict, evolve, field, fields_dict, frozen
 
 from e2d.advice.target import Target
-from e2d.model import EtcdStatus, format_id
+from e2d.model import Alarm, EtcdStatus, format_id
+from e2d.model.codes import Code
 from e2d.model.limits import Usage
 from e2d.model.summary import NodeSummary, NodeWarning, Paused
 from e2d.status.json_form import Document
@@ -136,6 +137,10 @@ class Cluster:
     paused_nodes: tuple[str, ...]
     last_voters: tuple[LastVoter, ...]
 
+    def raised(self, alarm: Alarm) -> bool:
+        """Whether a member is known to have raised this alarm."""
+        return any(one.alarm == alarm for one in self.alarms or ())
+
 
 @frozen
 class Snapshot:
@@ -242,6 +247,10 @@ class Status:
         return next(
             (other.summary for other in self.other_nodes if other.name == node), None
         )
+
+    def warning_nodes(self, code: Code) -> set[str | None]:
+        """The nodes that have a warning with this code."""
+        return {one.node for one in self.warning_details if one.code == code.value}
 
 
 @frozen

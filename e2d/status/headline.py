@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from e2d.advice import Advice, joined
-from e2d.model.codes import Code, Rank
+from e2d.model.codes import Code
 from e2d.status.document import Cluster, Status
 from e2d.status.findings import Finding, findings_of, is_healthy, listed
 from e2d.status.health import voters_text
@@ -64,7 +64,7 @@ def _trouble(status: Status, reason: Finding) -> str:
     if reason.has_code(Code.STANDS_STILL) and not reason.is_plan:
         return "NOT KNOWN"
     code = f" ({reason.code})" if reason.is_plan else ""
-    halted = " halted" if reason.is_plan and reason.traits.rank is Rank.HALT else ""
+    halted = " halted" if reason.is_halt else ""
     if status.ready:
         return f"serving, but{halted}{code}"
     words = "backups AT RISK" if status.agent else "NOT serving"

@@ -152,7 +152,7 @@ def restart_rows(restart: RestartReport | None) -> list[str]:
 
 def space_outlook(status: Status, space: SpaceReport) -> Iterator[str]:
     """Yield phrases on when the database will be full, and on free disk space."""
-    if any(raised.alarm == Alarm.NO_SPACE for raised in status.cluster.alarms or ()):
+    if status.cluster.raised(Alarm.NO_SPACE):
         yield "the cluster refuses writes"
     elif space.full_in_seconds is not None:
         yield f"full in {_roughly(space.full_in_seconds)} at the present rate"
@@ -216,8 +216,9 @@ def doubt_rows(status: Status) -> Iterator[str]:
         return
     if status.ready and backups.late and not backups.failure:
         yield Advice(f"{backups.late}: ", late_remedy(backups))
-    codes = {warning.code for warning in status.warning_details}
-    if Code.BACKUPS_VANISHED.value in codes and backups.store.startswith("file://"):
+    if status.warning_nodes(Code.BACKUPS_VANISHED) and backups.store.startswith(
+        "file://"
+    ):
         yield "if the store is not mounted, new backups are lost with a node's disk"
     has_figure = backups.loss_seconds is not None or backups.no_promise
     if status.ready and backups.newest and not has_figure:

@@ -51,8 +51,7 @@ def heading(status: Status, findings: Sequence[Finding]) -> tuple[Tone, str]:
         if code.value in own and (status.ready or code is not Code.NO_SPACE):
             return Tone.BAD, sentence
     tone, sentence = (_serving if status.ready else _not_serving)(status, findings)
-    has_halted = any(one.is_plan and one.traits.rank is Rank.HALT for one in findings)
-    return Tone.BAD if has_halted else tone, sentence
+    return Tone.BAD if any(one.is_halt for one in findings) else tone, sentence
 
 
 def doubts_backups(status: Status, findings: Sequence[Finding]) -> bool:
@@ -69,8 +68,7 @@ def _topic(finding: Finding) -> str:
     if topic := finding.topic or finding.traits.topic:
         return topic
     if finding.is_plan:
-        has_halted = finding.traits.rank is Rank.HALT
-        return f"e2d {'has halted' if has_halted else 'is waiting'} on this node"
+        return f"e2d {'has halted' if finding.is_halt else 'is waiting'} on this node"
     return f"there is a problem on {list_names(finding.nodes)}"
 
 

@@ -57,9 +57,7 @@ def certificates_section(status: Status) -> Tag:
         for words, names in _by_time_left(times, status.at).items()
     ]
     # A day may be much or little, so only the daemons know whether it is too soon.
-    warned = Code.CERTIFICATE_FAULT.value in {
-        warning.code for warning in status.warning_details
-    }
+    warned = status.warning_nodes(Code.CERTIFICATE_FAULT)
     if rows:
         aside = state(Tone.CAUTION, "see the warning") if warned else None
         return section("Certificates", facts(*rows), aside=aside)

@@ -32,10 +32,9 @@ from e2d.cli.terminal import (
     print_json,
     require_terminal,
 )
+from e2d.model import Alarm
 from e2d.status.restore_notes import new_restore_notes
-from e2d.status.sentences import (
-    job_row,
-)
+from e2d.status.sentences import job_row
 
 if TYPE_CHECKING:
     from e2d.cli.daemon.client import DaemonClient
@@ -409,9 +408,8 @@ def _outcome(status: Status, order: RecoveryAnswer) -> Document | None:
     done = f"restored as generation {generation}"
     notes = [note.text for note in new_restore_notes(recovery)]
     if status.ready and recovery.generation == generation:
-        alarms = {alarm.alarm for alarm in status.cluster.alarms or ()}
-        message = f"{done}: {_READS_ONLY if 'NOSPACE' in alarms else 'etcd serves'}"
-        message = joined(". ", [message, *notes])
+        state = _READS_ONLY if status.cluster.raised(Alarm.NO_SPACE) else "etcd serves"
+        message = joined(". ", [f"{done}: {state}", *notes])
         return {"generation": generation, "ready": True, "message": message}
     alone = plan.code == "E2D-W25" and plan.remedy is not None
     if not (alone or plan.kind == "halt" or plan.code in _LASTING_CODES):

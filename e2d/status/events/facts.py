@@ -148,8 +148,7 @@ def backup_state(status: Status) -> BackupState:
     if status.agent and status.plan.kind == "wait":
         return BackupState(status.plan.reason)
     # The next agent takes over from one that fails, and an agent's risk covers that.
-    is_warned = any(one.code == Code.BACKUP.value for one in status.warning_details)
-    if backup_risk(backups) or (is_warned and not status.agent):
+    if backup_risk(backups) or (status.warning_nodes(Code.BACKUP) and not status.agent):
         return BackupState(backups.failure)
     all_would_warn = all(node.summary for node in status.other_nodes)
     if backups.loss_seconds is not None and all_would_warn:

@@ -20,7 +20,7 @@ from attrs import evolve
 
 from e2d.model.codes import Code, Rank, Severity, urgency
 from e2d.status.document import Status
-from e2d.status.findings.finders import AGENT_RISKS, OF_AGENTS, OF_NODES
+from e2d.status.findings.finders import OF_AGENTS, OF_NODES, agent_risk
 from e2d.status.findings.finding import Finding
 
 __all__ = ["Finding", "agent_risk", "findings_of", "is_healthy", "listed"]
@@ -55,11 +55,6 @@ def findings_of(status: Status) -> list[Finding]:
     found = [evolve(one, is_expected=True) if one in expected else one for one in found]
     first = 0 if status.ready else 1
     return found[:first] + sorted(found[first:], key=_badness)
-
-
-def agent_risk(status: Status) -> str | None:
-    """Why an agent's backups may lack current data; None if they are current."""
-    return next((one.text for finder in AGENT_RISKS for one in finder(status)), None)
 
 
 def is_healthy(findings: Iterable[Finding]) -> bool:

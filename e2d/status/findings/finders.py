@@ -217,7 +217,7 @@ def _paused(status: Status) -> Iterator[Finding]:
 def _backups_in_doubt(status: Status) -> Iterator[Finding]:
     """A doubt that no node's warning explains."""
     backups = status.snapshots
-    is_told = any(one.code == Code.BACKUP.value for one in status.warning_details)
+    is_told = status.warning_nodes(Code.BACKUP)
     if is_told or not (status.ready and backups and (risk := backup_risk(backups))):
         return
     if lacks_first_snapshot(status) and is_known(status.cluster):
@@ -238,7 +238,7 @@ def _no_usable_backups(status: Status) -> Iterator[Finding]:
         return
     others = status.other_nodes
     serving = [one.name for one in others if one.summary and one.summary.ready]
-    warned = {w.node for w in status.warning_details if w.code == Code.BACKUP.value}
+    warned = status.warning_nodes(Code.BACKUP)
     is_behind = backups.late and (backups.loss_seconds or 0) > _STOPPED_SECONDS
     all_fail = status.ready and (is_behind or {status.node.name, *serving} <= warned)
     if (status.plan.code or backup_risk(backups)) if status.agent else all_fail:
@@ -253,7 +253,7 @@ def _risks_of_agent(status: Status) -> Iterator[Finding]:
         return
     if plan.kind != "content" and not plan.code:
         yield Finding(Code.NOT_KNOWN, Problem(plan.reason))
-    if any(raised.alarm == Alarm.CORRUPT for raised in status.cluster.alarms or ()):
+    if status.cluster.raised(Alarm.CORRUPT):
         text = "etcd has the alarm CORRUPT, so backups may hold damaged data"
         yield Finding(Code.CORRUPT, Problem(text))
     if risk := backup_risk(backups):
@@ -265,10 +265,14 @@ def _risks_of_agent(status: Status) -> Iterator[Finding]:
         yield Finding(Code.DRILL, Problem("the last restore drill failed"))
 
 
+def agent_risk(status: Status) -> str | None:
+    """Why an agent's backups may lack current data; None if they are current."""
+    return next((one.text for finder in _RISKS for one in finder(status)), None)
+
+
 def _unknown_risk(status: Status) -> Iterator[Finding]:
     """A newer agent may have a reason for not being ready that this e2d cannot find."""
-    is_found = any(one for finder in AGENT_RISKS for one in finder(status))
-    if status.agent and status.agent.risk and not is_found:
+    if status.agent and status.agent.risk and agent_risk(status) is None:
         yield Finding(Code.NOT_KNOWN, Problem(status.agent.risk))
 
 
@@ -341,8 +345,8 @@ The finders of a node that runs etcd. The reasons for not being ready come first
 equally bad findings, the earlier one leads.
 """
 
-AGENT_RISKS: tuple[Finder, ...] = (_stuck, _plan, _risks_of_agent)
+_RISKS: tuple[Finder, ...] = (_stuck, _plan, _risks_of_agent)
 """The finders of the reasons why an agent is not ready."""
 
-OF_AGENTS = (*AGENT_RISKS, _unknown_risk, _warnings, _no_usable_backups, _users_unknown)
+OF_AGENTS = (*_RISKS, _unknown_risk, _warnings, _no_usable_backups, _users_unknown)
 """The finders of a backup agent, in the same order."""

@@ -7,7 +7,7 @@ from attrs import field, frozen
 from e2d.advice import Advice
 from e2d.advice.problem import Problem
 from e2d.cluster.wording import list_names
-from e2d.model.codes import Code, Severity, Traits, traits_of
+from e2d.model.codes import Code, Rank, Severity, Traits, traits_of
 from e2d.model.summary import NodeWarning
 
 
@@ -68,6 +68,11 @@ class Finding:
     def advice(self) -> str | None:
         """The remedy of its cause, or else its own."""
         return self.remedy or (self.cause.advice if self.cause else None)
+
+    @property
+    def is_halt(self) -> bool:
+        """Whether e2d has halted on this node because of it."""
+        return self.is_plan and self.traits.rank is Rank.HALT
 
     @property
     def spoils_health(self) -> bool:
