@@ -214,6 +214,17 @@ def cut(message: str, limit: int) -> str:
     return Advice(*kept)
 
 
+def capitalized(message: str) -> Advice:
+    """Begin a message with a capital letter. It must not begin with a name."""
+    first, *rest = parts_of(message)
+    return Advice(str(first)[:1].upper() + str(first)[1:], *rest)
+
+
+def with_period(message: str) -> str:
+    """End a message with a period, unless it has one."""
+    return message if message.endswith(".") else message + "."
+
+
 def converted(message: str, convert: Callable[[str], str]) -> str:
     """
     Apply ``convert`` to the prose of a message, and to each word of the commands that

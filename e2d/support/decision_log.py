@@ -35,7 +35,7 @@ from attrs import define, evolve, field, frozen
 
 from twisted.logger import Logger
 
-from e2d.advice import Advice, joined, parts_of
+from e2d.advice import capitalized, joined
 from e2d.cluster.observation import Observation
 from e2d.cluster.wording import duration_text, without_changing_numbers
 from e2d.model.codes import Code
@@ -362,8 +362,7 @@ class PlanLog:
             self._last_content = None
             # The reason for steps begins with a verb, so it can be capitalized. Other
             # reasons may begin with a name.
-            first, *rest = parts_of(report.reason)
-            reason = Advice(str(first)[:1].upper(), str(first)[1:], *rest)
+            reason = capitalized(report.reason)
             self._log.info("{reason}", reason=reason, step=joined("; ", report.steps))
         self._steps = {**recent, steps: now}
 

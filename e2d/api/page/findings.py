@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 
 from twisted.web.template import Tag
 
-from e2d.advice import ELSEWHERE, Advice, Command
+from e2d.advice import ELSEWHERE, Advice, Command, with_period
 from e2d.api.page.elements import Content, element, icon, marked, quiet, runbook_link
 from e2d.api.runbook import title_of
 from e2d.cluster.wording import list_names
@@ -98,5 +98,4 @@ def _folded(findings: Sequence[Finding], runbook: Mapping[str, str]) -> Tag | No
 
 def _labelled(label: str, message: str) -> Tag:
     # No capital: it may begin with a name.
-    sentence = message if message.endswith(".") else message + "."
-    return element("p", element("b", f"{label}: "), marked(sentence))
+    return element("p", element("b", f"{label}: "), marked(with_period(message)))

@@ -12,9 +12,9 @@ from collections.abc import Callable
 from enum import Enum, auto
 from math import inf
 
-from attrs import evolve, frozen
+from attrs import frozen
 
-from e2d.advice import Advice, Command, parts_of
+from e2d.advice import Advice, Command, capitalized, with_period
 from e2d.cluster.backups.drills import cited_reason
 from e2d.cluster.key_text import ADVICE_SECONDS, cited, is_abridged
 from e2d.cluster.restarts.record import RESTART, RestartRecord
@@ -104,20 +104,11 @@ def _event(
     return Event(
         at=now.at,
         event=kind.value,
-        text=_sentence(text),
+        text=with_period(text),
         problem=problem,
         node=now.node,
         details=more,
     )
-
-
-def _sentence(text: str) -> str:
-    return text if text.endswith(".") else text + "."
-
-
-def _capitalized(text: str) -> str:
-    first, *rest = parts_of(text)
-    return Advice(str(first)[:1].upper() + str(first)[1:], *rest)
 
 
 def _failure(now: Summary, kind: EventKind, text: str, code: str | None) -> Event:
@@ -155,16 +146,13 @@ def _member_event(
 
 
 def _down_event(now: Summary, cluster: ClusterSummary, member: MemberID) -> Event:
-    silent = "does not answer"
-    event = _member_event(now, EventKind.MEMBER_DOWN, cluster, member, silent)
     name = _name(cluster, member)
+    text = silent = f"{name} does not answer"
     for one in now.findings:
         if one.has_code(Code.NODE_DOWN) and one.degrades and name in one.nodes:
-            text = (
-                _because(f"{name} {silent}", one.root.text) if one.cause else one.text
-            )
-            event = evolve(event, text=_sentence(text))
-    return evolve(event, problem=True)
+            text = _because(silent, one.root.text) if one.cause else one.text
+    details = {"member": name, "member_id": format_id(member)}
+    return _event(now, EventKind.MEMBER_DOWN, text, problem=True, **details)
 
 
 def _endpoints(before: Summary | None, now: Summary) -> Change | None:
@@ -278,7 +266,7 @@ def _slowness(before: Summary | None, now: Summary) -> Change | None:
         return None
     events = []
     for code in sorted(new.keys() - old):
-        text = _capitalized(new[code])
+        text = capitalized(new[code])
         events.append(_failure(now, EventKind.SLOWNESS_BEGAN, text, code))
     for code in sorted(old - new.keys()):
         text = f"The warning that {traits_of(code).topic} has cleared on {now.node}"
@@ -389,7 +377,7 @@ def _drill(before: Summary | None, now: Summary) -> Change | None:
     advice = _first_hand_drill_failure(now)
     if record.problem is not None and not had_failed:
         quoted = Advice("A restore drill failed: ", cited_reason(record.problem))
-        text: str = _capitalized(advice) if advice else quoted
+        text: str = capitalized(advice) if advice else quoted
         event = _failure(now, EventKind.DRILL_FAILED, text, Code.DRILL.value)
     elif record.problem is None and record.verified is not None and had_failed:
         text = f"A restore drill passed again, with the backup {record.verified}"
