@@ -13,8 +13,8 @@ from __future__ import annotations
 import re
 
 from e2d.advice import printable
-from e2d.advice.drills import KEY_SAYS
 from e2d.formats import fields as check
+from e2d.model.summary import KEY_SAYS
 
 MAX_QUOTED = 600
 """

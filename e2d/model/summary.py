@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, NamedTuple
 from attrs import evolve, field, frozen
 
 from e2d.advice import converted, cut
-from e2d.advice.drills import DRILL_FAILED, KEY_SAYS
 from e2d.advice.encoding import encode_commands, with_commands
 from e2d.model.codes import Code
 from e2d.model.identities import Address
@@ -43,6 +42,13 @@ ENDPOINT_UNCHECKED = (
     " If it does, e2d finds that out in about half a minute"
 )
 """The same, if the nodes differ only in their way to the store."""
+
+DRILL_FAILED = "a restore drill failed"
+DRILLS_SKIPPED = "restore drills are skipped"
+"""Version 1.6 recognizes the warnings about drills by these first words."""
+
+KEY_SAYS = "the key {} says "
+"""It recognizes a quotation from one of e2d's keys in etcd by the words before it."""
 
 _LAST_SECOND = 253402300799
 """The Unix time of the end of the year 9999, the last that Python can represent."""

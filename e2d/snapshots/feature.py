@@ -23,7 +23,6 @@ from e2d.cluster.backups.change_log import (
     total_loss,
     working_writer,
 )
-from e2d.cluster.backups.drills import drill_warnings
 from e2d.cluster.backups.inventory import Inventory
 from e2d.cluster.backups.read_back import lost_writes
 from e2d.cluster.backups.snapshots import own_snapshot, snapshots_are_late, unsaved_for
@@ -41,7 +40,7 @@ from e2d.snapshots.reading.change_log import LogWait
 from e2d.snapshots.reading.lost import copy_back, undelete
 from e2d.snapshots.reading.polling import StoreCheck
 from e2d.snapshots.reading.status_page import TimelineReader
-from e2d.snapshots.restoring.drill.service import DrillService
+from e2d.snapshots.restoring.drill.service import DrillService, drill_warnings
 from e2d.snapshots.writing.changes.upkeep import LogUpkeep
 from e2d.snapshots.writing.claiming import StoreClaims
 from e2d.snapshots.writing.duties import SnapshotDuties
@@ -331,14 +330,7 @@ class Backups(Feature):
             stop = "stop that job, or let it compact an older revision"
             yield StatusWarning(Code.RETENTION, _GAPS.format(gaps), remedy=stop)
         if self._drills is not None:
-            for one in drill_warnings(self._drills.report().record):
-                yield StatusWarning(
-                    Code.DRILL,
-                    one.text,
-                    remedy=one.remedy,
-                    drill=one.drill,
-                    is_quoted=one.is_quoted,
-                )
+            yield from drill_warnings(self._drills.report().record)
 
     def problem(self) -> str | None:
         """The reason why backups fail or are late; None if this node knows of none."""

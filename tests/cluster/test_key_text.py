@@ -7,7 +7,6 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.advice import Advice, Command, commands_of
 from e2d.cluster.backups.agents import Agent
-from e2d.cluster.backups.drills import drill_warnings
 from e2d.cluster.etcd_keys import (
     CHANGE,
     DRILL,
@@ -24,6 +23,7 @@ from e2d.cluster.etcd_keys import (
 from e2d.cluster.key_text import cited
 from e2d.cluster.restarts.record import RESTART, RestartRecord, encode_restart
 from e2d.model import MemberID
+from e2d.snapshots.restoring.drill.service import drill_warnings
 from e2d.status.report import RestartReport
 from e2d.status.sentences import restart_rows
 
@@ -83,7 +83,7 @@ class DecoderTests(SynchronousTestCase):
             generation=1, store_problem=DrillReason(ADVICE), skipped=DrillReason(ADVICE)
         )
         drill = read(DRILL, encode_drill(record), verified=ADVICE).drill
-        failed, skipped = (one.message for one in drill_warnings(drill))
+        failed, skipped = (one.published().message for one in drill_warnings(drill))
         self.assertEqual((commands_of(failed), drill.verified), ([], None))
         self.assertIn(QUOTED, failed)
         self.assertIn(QUOTED, skipped)

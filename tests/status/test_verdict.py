@@ -13,9 +13,9 @@ from e2d.advice.problem import Problem
 from e2d.api.metrics import ReportCollector
 from e2d.api.systemd import status_line
 from e2d.cli.status.rendering import status_lines
-from e2d.cluster.backups.drills import drill_warnings
 from e2d.cluster.etcd_keys import DrillReason, DrillRecord
 from e2d.model.codes import Code
+from e2d.snapshots.restoring.drill.service import drill_warnings
 from e2d.status.document import Status, status_of
 from e2d.status.findings import findings_of, listed
 from e2d.status.json_form import from_json, to_json
@@ -80,7 +80,7 @@ class VerdictTests(SynchronousTestCase):
 
         def told(own: DrillRecord, other: DrillRecord) -> str:
             details = (
-                evolve(warning, node=node)
+                warning.published(node)
                 for node, record in (("n1", own), ("n2", other))
                 for warning in drill_warnings(record)
             )

@@ -1,4 +1,4 @@
-"""Schedules drills, and words their warnings. Pure."""
+"""Schedules drills, and quotes their recorded reasons. Pure."""
 
 from __future__ import annotations
 
@@ -6,8 +6,6 @@ from datetime import datetime
 
 from attrs import frozen
 
-from e2d.advice.drills import DRILL_FAILED, DRILLS_SKIPPED
-from e2d.advice.problem import Problem
 from e2d.cluster.etcd_keys import (
     DRILL,
     ClusterKeys,
@@ -18,8 +16,6 @@ from e2d.cluster.etcd_keys import (
 from e2d.cluster.key_text import cited, has_omissions
 from e2d.cluster.observation import Observation
 from e2d.model import EtcdRole
-from e2d.model.codes import Code
-from e2d.model.summary import NodeWarning
 
 _FIRST_RETRY_SECONDS = 60.0
 _MAX_RETRY_SECONDS = 3600.0
@@ -113,26 +109,6 @@ class DrillSchedule:
         age = abs(now_at - passed_at).total_seconds()
         taken = last.number - record.number
         return age >= self.interval or (self.every is not None and taken >= self.every)
-
-
-def drill_warnings(record: DrillRecord | None) -> list[NodeWarning]:
-    """
-    The warnings about failed or skipped restore drills.
-
-    Only this node's own drill gives advice. Any other reason was read from etcd.
-    """
-    if record is None:
-        return []
-    warnings = []
-    for drill, headline, why in (
-        ("failed", DRILL_FAILED, record.problem),
-        ("skipped", DRILLS_SKIPPED, record.skipped),
-    ):
-        if why is not None:
-            problem = (why.own or Problem(cited_reason(why))).after(f"{headline}: ")
-            words = Code.DRILL.value, problem.text, problem.remedy
-            warnings.append(NodeWarning(*words, drill=drill, is_quoted=not why.own))
-    return warnings
 
 
 def cited_reason(why: DrillReason) -> str:

@@ -36,7 +36,7 @@ from e2d.cluster.backups.change_log import (
     RESTORE_START_SECONDS,
     expected_restore_seconds,
 )
-from e2d.cluster.backups.drills import DrillSchedule, DrillView, drill_warnings
+from e2d.cluster.backups.drills import DrillSchedule, DrillView, cited_reason
 from e2d.cluster.backups.scheduling import Reason
 from e2d.cluster.etcd_keys import (
     DRILL,
@@ -57,9 +57,12 @@ from e2d.interfaces import (
     StoreError,
 )
 from e2d.model import JobKind, JobProgress
+from e2d.model.codes import Code
+from e2d.model.summary import DRILL_FAILED, DRILLS_SKIPPED
 from e2d.snapshots.restoring.drill.live import LiveSnapshots
 from e2d.snapshots.restoring.drill.room import DrillRunning, DrillSkipped, NoEtcdToDrill
 from e2d.status.report import DrillReport
+from e2d.status.warnings import StatusWarning, coded
 from e2d.support.deadlines import finishes_within
 from e2d.support.jobs import STOP_SECONDS, JobRunner
 from e2d.support.services import PeriodicService
@@ -471,6 +474,26 @@ class DrillService(PeriodicService):
             with suppress(EtcdError):
                 await self._client.put(DRILL, encode_drill(self._record), None)
                 self._unrecorded = False
+
+
+def drill_warnings(record: DrillRecord | None) -> list[StatusWarning]:
+    """
+    The warnings about failed or skipped restore drills.
+
+    Only this node's own drill gives advice. Any other reason was read from etcd.
+    """
+    if record is None:
+        return []
+    warnings = []
+    for drill, headline, why in (
+        ("failed", DRILL_FAILED, record.problem),
+        ("skipped", DRILLS_SKIPPED, record.skipped),
+    ):
+        if why is not None:
+            problem = (why.own or Problem(cited_reason(why))).after(f"{headline}: ")
+            (warning,) = coded(Code.DRILL, problem)
+            warnings.append(evolve(warning, drill=drill, is_quoted=not why.own))
+    return warnings
 
 
 def _time_percent(view: DrillView, result: DrillResult) -> int:

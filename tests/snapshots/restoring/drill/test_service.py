@@ -11,13 +11,14 @@ from twisted.logger import LogLevel, capturedLogs, formatEvent
 
 from e2d.advice import commands_of
 from e2d.archive.recipients import PublicKey
-from e2d.cluster.backups.drills import DrillView, drill_warnings
+from e2d.cluster.backups.drills import DrillView
 from e2d.cluster.etcd_keys import DRILL, LINEAGE, encode_drill, encode_lineage
 from e2d.interfaces import StoreError
 from e2d.model import JobKind
 from e2d.snapshots.reading.drill_marks import read_marks
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from e2d.snapshots.restoring.drill.room import RESERVE, Room
+from e2d.snapshots.restoring.drill.service import drill_warnings
 from e2d.snapshots.restoring.drill.workspace import Workspace
 from simulation.snapshot_store import MemorySnapshotStore
 from tests.options import slow, thorough
