@@ -214,7 +214,7 @@ def cut(message: str, limit: int) -> str:
     return Advice(*kept)
 
 
-def capitalized(message: str) -> Advice:
+def capitalized(message: str) -> str:
     """Begin a message with a capital letter. It must not begin with a name."""
     first, *rest = parts_of(message)
     return Advice(str(first)[:1].upper() + str(first)[1:], *rest)

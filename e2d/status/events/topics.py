@@ -377,7 +377,7 @@ def _drill(before: Summary | None, now: Summary) -> Change | None:
     advice = _first_hand_drill_failure(now)
     if record.problem is not None and not had_failed:
         quoted = Advice("A restore drill failed: ", cited_reason(record.problem))
-        text: str = capitalized(advice) if advice else quoted
+        text = capitalized(advice) if advice else quoted
         event = _failure(now, EventKind.DRILL_FAILED, text, Code.DRILL.value)
     elif record.problem is None and record.verified is not None and had_failed:
         text = f"A restore drill passed again, with the backup {record.verified}"
