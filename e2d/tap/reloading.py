@@ -109,7 +109,7 @@ class Reloader:
         Yields the changed keys that were not applied, because they need a restart of
         e2d.
 
-        See `e2d.loop.restarts.TrialReload`.
+        See ``TrialReload`` in `e2d.loop.restarts`.
         """
         async with self._trial:
             before = self._loaded.configuration

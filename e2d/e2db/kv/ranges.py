@@ -18,7 +18,7 @@ END = b"\xff"
 def single(key: bytes) -> Range:
     """
     The range of one key, with an empty end as in etcd's API. It can't be used in
-    `Ranges`, where each range needs a real end.
+    ``Ranges``, where each range needs a real end.
     """
     return (key, b"")
 

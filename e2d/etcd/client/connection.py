@@ -119,7 +119,7 @@ class NoCredentials(EtcdUnavailable):
 
 
 def no_redirect() -> None:
-    """The `Redirect` of a member that is always at its usual address."""
+    """The ``Redirect`` of a member that is always at its usual address."""
 
 
 @frozen(kw_only=True)
