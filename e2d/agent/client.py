@@ -41,8 +41,6 @@ from e2d.rpc.methods import Fields, Method, Reply
 if TYPE_CHECKING:
     from e2d.etcd.client.scrape import Scrape
 
-_OTHER_CLUSTER = "may belong to another cluster"
-
 _ALLOWED = frozenset(
     {
         methods.AUTH_STATUS,
@@ -90,7 +88,7 @@ class _OneEtcdClient(EtcdClient):
         in_etcd = read_keys((item.key, item.value) for item in page.items).lineage
         own = self.lineage
         if own and in_etcd != own and await own_lineage(self, [own]) is None:
-            raise _NotRecognized(self.endpoint, _OTHER_CLUSTER)
+            raise _NotRecognized(self.endpoint, "may belong to another cluster")
         return page.revision
 
     async def snapshot(self) -> IByteSource:
@@ -174,7 +172,8 @@ class AgentClient(_OneEtcdClient):
         """Like `_OneEtcdClient.revision`, but refuse an etcd that is not recognized."""
         revision = await super().revision() if self.lineage else None
         if revision is None or self.lineage is None:  # it may have changed meanwhile
-            raise _NotRecognized(self.endpoint, _OTHER_CLUSTER)
+            # The plan says why, and etcd may merely be stopped.
+            raise _NotRecognized(self.endpoint, "is not read while backups are on hold")
         return revision
 
     async def scrape(self) -> Scrape:

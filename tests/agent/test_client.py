@@ -8,6 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.agent.client import AgentClient
 from e2d.etcd.client.connection import Connection
+from e2d.interfaces import EtcdUnavailable
 from e2d.model import Address
 
 
@@ -38,3 +39,10 @@ class ClientTests(SynchronousTestCase):
         ):
             self.failureResultOf(Deferred.fromCoroutine(each), PermissionError)
         self.assertEqual(sent, {"Status"})
+
+    def test_on_hold(self) -> None:
+        """While etcd may merely be stopped, it does not suspect another cluster."""
+        client = AgentClient(Clock(), None, Address("127.0.0.1", 1))
+        refused = Deferred.fromCoroutine(client.revision())
+        error = self.failureResultOf(refused, EtcdUnavailable).value
+        self.assertNotIn("another cluster", str(error))
