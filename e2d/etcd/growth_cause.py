@@ -13,6 +13,7 @@ from math import inf
 from attrs import define, evolve, field
 
 from e2d.advice import quoted
+from e2d.cluster.etcd_keys import PREFIX, VOLATILE
 from e2d.cluster.maintenance.growth import SAMPLE_SECONDS
 from e2d.cluster.maintenance.prefixes import PrefixCounter, Usage, escape_key
 from e2d.etcd.client.etcd_client import EtcdClient
@@ -86,7 +87,12 @@ class GrowthCause(InterruptibleService):
 
     async def _most_written(self, max_writes: int) -> str | None:
         largest = (await self._count_writes(max_writes)).top().largest
-        return f"most writes go to {_word(largest[0][0])}" if largest else None
+        if not largest:
+            return None
+        prefix, _usage = largest[0]
+        if prefix.startswith((PREFIX, VOLATILE)):  # the flood has been compacted away
+            return await self._of_growth()
+        return f"most writes go to {_word(prefix)}"
 
     async def _of_growth(self) -> str | None:
         began = self._clock.seconds()

@@ -55,6 +55,12 @@ class GrowthCauseTests(SynchronousTestCase):
         self.assertEqual(self.text_after(0), "it fills; most writes go to /scanner/")
         self.assertEqual(self.member.walked, [])
 
+    def test_flood_has_ended(self) -> None:
+        """If only e2d's own writes are left in the history, the keys are scanned."""
+        self.start([*CATALOG, *[(b"/.e2d/snapshot", 10)] * 3], flooded=True)
+        self.member.compacted = len(CATALOG) + 2
+        self.assertIn("/catalog/ takes the most space", self.text_after(0))
+
     def test_lasting_flood(self) -> None:
         """Few writes confirm a known cause, but only a full sample changes it."""
         puts = [(b"/scanner/report", 10)] * (3 * CONFIRMING_WRITES)
