@@ -84,6 +84,15 @@ def without_progress(message: str) -> str:
     return words + "".join(_TENS_LEFT.findall(message))
 
 
+def format_size(size_bytes: float) -> str:
+    """Format a size in powers of 1000, as in ``20.5 kB``."""
+    for unit in ("B", "kB", "MB", "GB"):
+        if size_bytes < 1000:  # noqa: PLR2004 - kilo
+            return f"{size_bytes:.1f} {unit}".replace(".0 ", " ")
+        size_bytes /= 1000
+    return f"{size_bytes:.1f} TB"
+
+
 def mebibytes(size_bytes: float) -> str:
-    """A size in the unit that quotas are usually given in: ``12 MiB``."""
+    """A quota in the unit that it is usually configured in: ``12 MiB``."""
     return f"{size_bytes / (1024 * 1024):.0f} MiB"

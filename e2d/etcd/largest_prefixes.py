@@ -24,6 +24,7 @@ from e2d.etcd.key_scan import Counted, KeyScan, count_keys
 from e2d.interfaces import EtcdError, IEtcdClient, ILoop
 from e2d.model import Alarm
 from e2d.model.codes import Code
+from e2d.status.text import format_size
 from e2d.status.warnings import StatusWarning
 from e2d.support.services import InterruptibleService
 
@@ -52,8 +53,6 @@ because expiring leases raise the revision all the time.
 
 PREFIXES_IN_WARNING = 3
 """How many of the largest key prefixes are named in a warning."""
-
-_MEBIBYTE = 1024 * 1024
 
 
 @define(eq=False, repr=False, kw_only=True)
@@ -150,12 +149,12 @@ class LargestPrefixes(InterruptibleService):
 def _text(counted: Counted) -> str:
     top = counted.top
     named = ", ".join(
-        f"{escape_key(name)} ({usage.size_bytes / _MEBIBYTE:.1f} MiB)"
+        f"{escape_key(name)} ({format_size(usage.size_bytes)})"
         for name, usage in top.largest[:PREFIXES_IN_WARNING]
     )
     return Advice(
         f"the largest prefixes at revision {counted.revision} are {named}, of"
-        f" {top.total.size_bytes / _MEBIBYTE:.1f} MiB in keys and values; ",
+        f" {format_size(top.total.size_bytes)} in keys and values; ",
         Command("e2d keys top"),
         " shows more",
     )

@@ -6,7 +6,6 @@ from collections.abc import Callable, Iterator, Sequence
 
 from attrs import define, evolve
 
-from e2d.advice import Advice
 from e2d.cluster.maintenance.defrag import defrag_warning
 from e2d.config.configuration import Configuration
 from e2d.config.sections.maintenance import OnNoSpace
@@ -63,8 +62,8 @@ class Space(Feature):
     def warnings(self) -> Iterator[StatusWarning]:
         """Warn of a NOSPACE repair, a failing defragmentation, or too little space."""
         if self._repair is not None and self._repair.doing is not None:
-            doing = Advice("repair of the full database: ", self._repair.doing)
-            yield StatusWarning(Code.NO_SPACE, doing)
+            doing = self._repair.doing.after("repair of the full database: ")
+            yield from coded(Code.NO_SPACE, doing)
         if self._largest is not None:
             yield from self._largest.warnings()
         if (situation := self._loop.last_situation()) is not None:

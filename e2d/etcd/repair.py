@@ -15,6 +15,7 @@ from attrs import define, field
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.logger import Logger
 
+from e2d.advice.problem import Problem
 from e2d.cluster.maintenance.no_space import (
     Compact,
     Defragment,
@@ -88,7 +89,7 @@ class SpaceRepair(InterruptibleService):
     :param snapshots: None if no store is configured.
     :param compacts: returns whether history may be deleted.
     :param skipped_seconds: returns for how long this process has stood still so far.
-    :ivar doing: what it does or waits for, in a line; None if there is no alarm.
+    :ivar doing: what it does or waits for; None if there is no alarm.
     :ivar still_full: whether it waits for an operator to make room.
     :ivar times_full: how often it has found a new alarm.
     """
@@ -102,7 +103,7 @@ class SpaceRepair(InterruptibleService):
     _await_log: AwaitLog = no_log
     _skipped_seconds: Callable[[], float] = float
     _log: Logger = field(factory=Logger)
-    doing: str | None = field(default=None, init=False)
+    doing: Problem | None = field(default=None, init=False)
     still_full: bool = field(default=False, init=False)
     times_full: int = field(default=0, init=False)
     _is_counted: bool = field(default=False, init=False)
@@ -181,7 +182,7 @@ class SpaceRepair(InterruptibleService):
     async def _perform(self, step: RepairStep) -> None:  # noqa: C901 - a case a step
         match step:
             case Hold():
-                self._set_activity(step.reason)
+                self._set_activity(step.reason, step.remedy)
                 due = self._clock.seconds() >= self._recounted + RECOUNT_SECONDS
                 if isinstance(step, Recount) and due:
                     await self._recount()
@@ -247,7 +248,8 @@ class SpaceRepair(InterruptibleService):
         self._recounted = self._clock.seconds()
         await recount_when_full(self._clock, self._client)
 
-    def _set_activity(self, doing: str) -> None:
+    def _set_activity(self, text: str, remedy: str | None = None) -> None:
+        doing = Problem(text, remedy)
         if doing != self.doing:
-            self._log.info("Repair of the full database: {doing}", doing=doing)
+            self._log.info("Repair of the full database: {doing}", doing=str(doing))
         self.doing = doing

@@ -57,6 +57,7 @@ class Traits:
     :param in_headline: whether the first line may quote it beside the word "healthy".
     :param is_gossiped: whether the node tells the other nodes of it.
     :param is_relayed: whether their ``e2d status`` prints it.
+    :param about_cluster: whether each node warns of the same thing, in its own words.
     :param about_backups: whether it puts the backups in doubt.
     :param is_logged: whether the reporter logs it, because no service does.
     :param topic: what it warns of in a few words, for the page and for events.
@@ -73,6 +74,7 @@ class Traits:
     in_headline: bool = True
     is_gossiped: bool = True
     is_relayed: bool = True
+    about_cluster: bool = False
     about_backups: bool = False
     is_logged: bool = False
     topic: str = ""
@@ -128,7 +130,10 @@ class Code(Enum):
             topic="no member can be reached at its client URL",
         ),
     )
-    NEARLY_FULL = "E2D-W47", _risk(topic="the database may run out of room")
+    NEARLY_FULL = (
+        "E2D-W47",
+        _risk(about_cluster=True, topic="the database may run out of room"),
+    )
     STALLED = (
         "E2D-W72",
         _risk(is_logged=True, topic="a member does not follow the leader"),
@@ -136,10 +141,17 @@ class Code(Enum):
     CRASHES = "E2D-W93", _risk(is_logged=True, topic="etcd crashes often")
     SLOW_DISK = "E2D-W50", _risk(topic="a disk is slow")
     SLOW_LINK = "E2D-W51", _risk(topic="a link is slow")
-    LEADER_CHANGES = "E2D-W52", _risk(topic="the leader changes often")
+    LEADER_CHANGES = (
+        "E2D-W52",
+        _risk(about_cluster=True, topic="the leader changes often"),
+    )
     BACKUPS_VANISHED = (
         "E2D-W58",
-        _risk(about_backups=True, topic="backups have vanished from the store"),
+        _risk(
+            about_cluster=True,
+            about_backups=True,
+            topic="backups have vanished from the store",
+        ),
     )
     VOTERS_OUTDATED = (
         "E2D-W84",

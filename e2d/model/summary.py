@@ -55,6 +55,9 @@ _LAST_SECOND = 253402300799
 
 _IP = re.compile(r"[0-9.]+|[0-9a-f]*:[0-9a-f:]+")
 
+DISK_OF = "the disk of "
+"""How the warning of a full disk begins. It shares its code with a full database."""
+
 _BEFORE_REMEDY = ". What to do: "
 """The separator between the problem of a wait or a halt and its remedy."""
 
@@ -90,6 +93,11 @@ class NodeWarning:
     @is_quoted.default
     def _is_quoted(self) -> bool:
         return bool(self.drill) and KEY_SAYS.format("/.e2d/drill") in self.text
+
+    @property
+    def is_about_disk(self) -> bool:
+        """Whether it warns of its node's full disk. Gossip says that only in words."""
+        return self.code == Code.NEARLY_FULL.value and self.text.startswith(DISK_OF)
 
     @property
     def message(self) -> str:

@@ -31,22 +31,29 @@ def headline(status: Status) -> str:
     findings = findings_of(status)
     worst = leading(findings)
     text = worst.root.text if worst else None
+    backups = "no backups" if status.ready and not status.snapshots else None
+    parts = [text, backups]
     if worst and (worst.root.is_plan or not status.ready):
-        return Advice(_trouble(status, worst.root), ": ", text)
-    count = len(listed(findings))
-    warnings = f", with {format_count(count, 'warning')}" if count else ""
-    parts: list[str | None]
+        trouble = _trouble(status, worst.root)
+        return Advice(trouble, ": ", joined("; ", filter(None, parts)))
+    warnings = with_warnings(findings)
     if status.agent:
         state = f"backups {agent_state(findings)}{warnings}: "
         return joined("; ", filter(None, (state + status.plan.reason, text)))
     if worst is None or is_healthy(findings):
-        backups = None if status.snapshots else "no backups"
         parts = [f"healthy{warnings}", backups, text, *_members(status.cluster)]
     else:
         state = "degraded" if any(one.degrades for one in findings) else ""
         voters = voters_text(status.cluster) if worst.has_code(*_ABOUT_VOTERS) else None
-        parts = [state, text, voters]
+        parts = [state, text, voters, backups]
     return Advice("serving: ", joined("; ", filter(None, parts)))
+
+
+def with_warnings(findings: Sequence[Finding]) -> str:
+    """The words after "healthy" that count the warnings; empty if there are none."""
+    # See Note [Anybody can be refused].
+    count = sum(not one.has_code(Code.REFUSED_CLIENTS) for one in listed(findings))
+    return f", with {format_count(count, 'warning')}" if count else ""
 
 
 def agent_state(findings: Sequence[Finding]) -> str:

@@ -10,10 +10,11 @@ from e2d.cluster.maintenance import defrag
 from e2d.cluster.maintenance.growth import Growth
 from e2d.cluster.membership.members import MemberView
 from e2d.cluster.situation import Membership, Situation
-from e2d.cluster.wording import mebibytes
+from e2d.cluster.wording import format_size
 from e2d.model import Alarm, EtcdRole, EtcdStatus, format_id
 from e2d.model.codes import Code
 from e2d.model.maintenance import DefragMode
+from e2d.model.summary import DISK_OF
 from e2d.status.report import MemberSpace, SpaceReport
 from e2d.status.warnings import StatusWarning
 
@@ -98,7 +99,7 @@ def room_warnings(situation: Situation) -> Iterator[StatusWarning]:
     if (disk := space.fullest) and disk.free_bytes < LOW_DISK_BYTES:
         yield StatusWarning(
             Code.NEARLY_FULL,
-            f"the disk of {disk.directory} has only {mebibytes(disk.free_bytes)} free,"
+            f"{DISK_OF}{disk.directory} has only {format_size(disk.free_bytes)} free,"
             " and etcd exits when it is full",
             remedy="free some space or enlarge the disk",
         )
@@ -125,8 +126,8 @@ def space_warning(
     else:
         return None
     if status is not None:
-        used = mebibytes(defrag.in_use(status))
-        state += f" ({used} of {mebibytes(growth.quota_bytes)} in use)"
+        used = format_size(defrag.in_use(status))
+        state += f" ({used} of {format_size(growth.quota_bytes)} in use)"
     history = "" if compacts else "set compactionInterval so that history is removed, "
     room = Advice(
         f"{history}or raise etcd.quotaBackendBytes and run ",

@@ -8,15 +8,9 @@ from e2d.advice import Advice, Command
 from e2d.advice import printable as printable  # noqa: PLC0414 - its usual import
 from e2d.cluster.restarts.record import UNUSED_SECONDS
 from e2d.cluster.wording import duration_text
-
-
-def format_size(size_bytes: float) -> str:
-    """Format a size in powers of 1000, as in ``20.5 kB``."""
-    for unit in ("B", "kB", "MB", "GB"):
-        if size_bytes < 1000:  # noqa: PLR2004 - kilo
-            return f"{size_bytes:.1f} {unit}".replace(".0 ", " ")
-        size_bytes /= 1000
-    return f"{size_bytes:.1f} TB"
+from e2d.cluster.wording import (
+    format_size as format_size,  # noqa: PLC0414 - its usual import
+)
 
 
 def format_time(moment: datetime) -> str:

@@ -9,10 +9,9 @@ from e2d.cluster.wording import list_names
 from e2d.model.codes import Code, Rank, Severity, is_setting
 from e2d.status.document import Status
 from e2d.status.findings import Finding, is_healthy
-from e2d.status.headline import agent_state
+from e2d.status.headline import agent_state, with_warnings
 from e2d.status.health import CHILD_WORDS
 from e2d.status.sentences import TRANSIENT_STATES
-from e2d.status.text import format_count
 
 
 class Tone(Enum):
@@ -82,8 +81,7 @@ def _serving(status: Status, findings: Sequence[Finding]) -> tuple[Tone, str]:
         return tone, f"The cluster serves, but {_topic(worst)}."
     if status.snapshots is None:
         return Tone.CAUTION, "The cluster is healthy, but this node takes no backups."
-    warnings = f", with {format_count(len(findings), 'warning')}" if findings else ""
-    return _mild_tone(findings), f"The cluster is healthy{warnings}."
+    return _mild_tone(findings), f"The cluster is healthy{with_warnings(findings)}."
 
 
 def _not_serving(status: Status, findings: Sequence[Finding]) -> tuple[Tone, str]:

@@ -309,7 +309,7 @@ class RepairTests(CompactionCase):
         self.wait(2 * EAGER_SECONDS)
         self.turns = 0
         self.wait(120)
-        self.assertIn("disk", self.repair.doing)
+        self.assertIn("disk", self.repair.doing.text)
         self.assertEqual(self.turns, 0)
 
 

@@ -69,7 +69,7 @@ class LargestPrefixesTests(SynchronousTestCase):
         self.requests_in(1)
         (warning,) = self.service.warnings()
         self.assertIn(
-            r"/registry/events/ (2.0 MiB), /registry/\x1b\x20pods/ (1.0 MiB)",
+            r"/registry/events/ (2.1 MB), /registry/\x1b\x20pods/ (1 MB)",
             warning.private_text,
         )
         self.assertNotIn("registry", str(warning))

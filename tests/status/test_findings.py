@@ -194,7 +194,7 @@ class ListTests(SynchronousTestCase):
             self.assertEqual(codes, ["E2D-W85", *rest, "E2D-W48"])
             self.assertEqual(
                 headline(status),
-                "serving: degraded; n3 does not answer; 2 of 3 voters up",
+                "serving: degraded; n3 does not answer; 2 of 3 voters up; no backups",
             )
 
     def test_error_before_guess(self) -> None:
@@ -234,6 +234,23 @@ class ListTests(SynchronousTestCase):
         """They are one finding, which names the nodes."""
         (only,) = findings_of(status_of(beside(HEALTHY, n3=FAILS, n2=FAILS)))
         self.assertEqual(only.text, "on n2, n3: cannot write")
+
+    def test_full_database(self) -> None:
+        """The alarm leads. Another node's words about it end when the alarm does."""
+        told = {"warnings": ("E2D-W12: n1 is repaired first",)}
+        self.assertEqual(findings_of(status_of(beside(HEALTHY, n2=told))), [])
+        full = changed("cluster", alarms=(("1", "NOSPACE"),))
+        own, other = findings_of(status_of(beside(full, n2=told)))
+        self.assertEqual((own.is_relayed, other.is_relayed), (False, True))
+        unknown = changed("cluster", alarms=None)
+        self.assertIn("W12", faults(beside(unknown, n2=told)))
+
+    def test_agent_without_etcd(self) -> None:
+        """That explains why it removes and merges nothing."""
+        agent = evolve(warned(Code.RETENTION), agent=AgentReport(risk="x"))
+        report = changed("plan", agent, code=Code.AGENT_WAITS.value)
+        (only,) = listed(findings_of(status_of(report)))
+        self.assertEqual((only.code, faults(report)), ("E2D-W49", "W39 W49 W90"))
 
     def test_agents_own_risk(self) -> None:
         """It leads, whatever the agent says of other agents."""

@@ -35,7 +35,7 @@ class HealthTests(SynchronousTestCase):
         """One voter that does not answer is enough."""
         self.assertEqual(
             line(three("well", "unanswering")),
-            "serving: degraded; n3 does not answer; 2 of 3 voters up",
+            "serving: degraded; n3 does not answer; 2 of 3 voters up; no backups",
         )
 
     def test_learner(self) -> None:
@@ -57,7 +57,7 @@ class HealthTests(SynchronousTestCase):
     def test_not_known(self) -> None:
         """Missing answers are not taken for good ones."""
         denied = three(members=None, list_denied=True)
-        self.assertEqual(line(denied), "serving: health not known")
+        self.assertEqual(line(denied), "serving: health not known; no backups")
         self.assertIn("not known", line(three("well", "well", alarms=None)))
         self.assertIn("not known", line(three("well", "well", member_reports=())))
 

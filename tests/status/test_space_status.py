@@ -127,7 +127,7 @@ class WarningTests(SynchronousTestCase):
         """It names the command that finds the cause, and the ways out."""
         self.assertRegex(
             self.warning(grown(1700, 0)),
-            "nearly full.*1621 MiB.*e2d keys top.*delete keys.*quotaBackendBytes",
+            "nearly full.*1.7 GB of 2 GB.*e2d keys top.*delete keys.*quotaBackendBytes",
         )
         found = self.warning(grown(1700, 0), compacts=False)
         self.assertIn("compactionInterval", found)
@@ -137,13 +137,13 @@ class WarningTests(SynchronousTestCase):
         self.assertEqual(list(room_warnings(Situation(seen(), THREE))), [])
         tight = seen(space=evolve(SPACE, fullest=DiskRoom("/d", 28 * MB)))
         [found] = room_warnings(Situation(tight, THREE))
-        self.assertIn("only 27 MiB free", found.text)
+        self.assertIn("only 28 MB free", found.text)
 
     def test_disk_of_the_wal(self) -> None:
         """The fullest of etcd's disks counts, and is named."""
         tight = seen(space=evolve(SPACE, fullest=DiskRoom("/d/member/wal", 28 * MB)))
         [found] = room_warnings(Situation(tight, THREE))
-        self.assertIn("/d/member/wal has only 27 MiB", found.text)
+        self.assertIn("/d/member/wal has only 28 MB", found.text)
 
     def test_soon(self) -> None:
         """Lasting growth is named before that."""

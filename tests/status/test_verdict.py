@@ -142,6 +142,14 @@ class VerdictTests(SynchronousTestCase):
         report = evolve(HEALTHY, warnings=tuple(parts(blind=True).warnings()))
         self.assertIn("healthy, with 1 warning", self.agreed(report))
 
+    def test_one_count(self) -> None:
+        """Neither output counts other nodes' settings, or refused clients."""
+        own = (*coded(Code.NO_TLS, "a", "b"), *coded(Code.REFUSED_CLIENTS, "c"))
+        other = {"warnings": ("E2D-W33: d", "E2D-W34: e")}
+        report = beside(evolve(HEALTHY, warnings=own), n2=other)
+        self.assertIn("healthy, with 2 warnings;", status_line(report))
+        self.assertIn("healthy, with 2 warnings.", Shown(report)["h1"])
+
     def test_not_checked(self) -> None:
         """A check that could not be made is named, and has not passed."""
         self.assertIn("users", self.agreed(backups(users_unknown=True)))

@@ -12,7 +12,7 @@ from e2d.api.runbook import title_of
 from e2d.cluster.wording import list_names
 from e2d.model.codes import is_setting
 from e2d.status.document import Status
-from e2d.status.findings import Finding
+from e2d.status.findings import Finding, listed
 from e2d.status.sentences import outlook, pause_rows, restored_rows
 from e2d.status.text import format_count
 from e2d.status.verdict import heading
@@ -39,7 +39,8 @@ def findings_section(
     # Some warnings last for months, and would push the members off the screen.
     urgent = [one for one in findings if one.spoils_health or not is_setting(one.code)]
     groups = _by_code(urgent)[:MAX_UNFOLDED]
-    shown = [one for group in groups for one in group[:MAX_SIMILAR]] or findings[:1]
+    shown = [one for group in groups for one in group[:MAX_SIMILAR]]
+    shown = shown or listed(findings)[:1]
     notes = [
         *(_labelled("Next", row) for row in outlook(status)),
         *(_labelled("Paused", row) for row in pause_rows(status)),
@@ -81,6 +82,8 @@ def _group(findings: Sequence[Finding], runbook: Mapping[str, str]) -> Tag:
 def _finding(finding: Finding) -> Content:
     is_said = finding.warning or finding.is_plan
     label = f"On {list_names(finding.nodes)}" if is_said else "Problem"
+    if finding.cause:
+        label = f"Effect of {finding.cause.code}"
     remedy = finding.remedy and _labelled("What to do", finding.remedy)
     return [_labelled(label, finding.problem.text), remedy]
 
@@ -92,8 +95,18 @@ def _folded(findings: Sequence[Finding], runbook: Mapping[str, str]) -> Tag | No
     if len(findings) > MAX_FOLDED:
         rest = Advice("run ", Command("e2d status", where=ELSEWHERE), " on each node")
         items.append(_labelled("More", rest))
-    summary = element("summary", format_count(len(findings), "more warning"))
+    summary = element("summary", _counted(findings))
     return element("details", summary, element("div", items), id="more-warnings")
+
+
+def _counted(findings: Sequence[Finding]) -> str:
+    """Count other nodes' settings apart, since the heading leaves them out."""
+    remote = sum(one.is_remote_setting for one in findings)
+    counts = {"more warning": len(findings) - remote, "note": remote}
+    text = " and ".join(
+        format_count(count, noun) for noun, count in counts.items() if count
+    )
+    return f"{text} on other nodes' settings" if remote else text
 
 
 def _labelled(label: str, message: str) -> Tag:

@@ -20,7 +20,7 @@ from e2d.api.page.findings import findings_section
 from e2d.api.page.graphs import graphs_section
 from e2d.api.page.members import members_section
 from e2d.status.document import Status, status_of, target_of
-from e2d.status.findings import findings_of
+from e2d.status.findings import findings_of, without_repeats
 from e2d.status.report import Report
 from e2d.status.text import format_time
 from e2d.status.timeline import Timeline
@@ -36,7 +36,7 @@ def page_of(
     :param runbook: the source text of the runbook's pages, by code.
     """
     status = status_of(report)
-    findings = findings_of(status)
+    findings = without_repeats(findings_of(status))
     _tone, sentence = heading(status, findings)
     main = element(
         "main",

@@ -15,7 +15,7 @@ from e2d.cli.text import Line, Tone, section, truncated
 from e2d.cluster.wording import duration_text
 from e2d.model.codes import Code
 from e2d.status.document import Cluster, Member, Status, turn_of
-from e2d.status.findings import Finding, findings_of
+from e2d.status.findings import Finding, findings_of, without_repeats
 from e2d.status.health import lacks_address
 from e2d.status.restore_notes import restore_notes
 from e2d.status.sentences import (
@@ -34,7 +34,7 @@ _FULL = Command("e2d status --full")
 
 def brief_lines(status: Status) -> list[Line]:
     """Render the daemon's status as the lines that ``e2d status`` prints."""
-    findings = findings_of(status)
+    findings = without_repeats(findings_of(status))
     members = status.cluster.members or ()
     outlooks = list(filter(None, map(rendering.member_outlook, members)))
     if outlooks:  # they say more than the leader's notice of the same removal

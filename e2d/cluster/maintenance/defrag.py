@@ -19,7 +19,7 @@ from e2d.cluster.restarts.steps import AbortDefrag, DefragSpare
 from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.steps import Wait
 from e2d.cluster.stopping import member_serves
-from e2d.cluster.wording import duration_text, list_names, mebibytes
+from e2d.cluster.wording import duration_text, format_size, list_names
 from e2d.model import (
     Absent,
     Alarm,
@@ -153,7 +153,7 @@ def disk_problem(observation: Observation, in_use_bytes: int) -> str | None:
     if space.free_bytes + space.leftover_bytes >= needed:
         return None
     return (
-        f"a defragmentation needs {mebibytes(needed)} on the disk of the database"
+        f"a defragmentation needs {format_size(needed)} on the disk of the database"
         " (member/snap), and less is free: make room there"
     )
 

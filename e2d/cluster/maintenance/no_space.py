@@ -45,7 +45,7 @@ from e2d.cluster.restarts.reservation import reserved_by
 from e2d.cluster.restarts.rules import restart_under_way
 from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.stopping import successor
-from e2d.cluster.wording import duration_text, list_names, mebibytes
+from e2d.cluster.wording import duration_text, format_size, list_names
 from e2d.model import Alarm, EtcdMember, EtcdStatus, MemberID, Revision
 
 FIRST_REST_SECONDS = 10.0
@@ -142,6 +142,7 @@ class Hold:
     """Delay the repair of a full database. The reason is one line for the status."""
 
     reason: str
+    remedy: str | None = None
 
 
 @frozen
@@ -218,11 +219,12 @@ def repair_step(
     if queue and not queue[0].local:
         name = title(queue[0].member)
         return Hold(
+            f"{name} is repaired first",
             Advice(
-                f"{name} is repaired first; if this lasts, run ",
+                "if this lasts, run ",
                 Command("e2d status", where=queue[0].member.name),
                 " there",
-            )
+            ),
         )
     turn = _own_turn if queue else _for_learners
     return turn(membership, progress, compacts=compacts)
@@ -298,8 +300,9 @@ def _for_learners(
     names = list_names(title(learner.member) for learner in membership.learners)
     hold = Recount if helps else Hold
     return hold(
+        f"waiting for a learner ({names}) to be defragmented",
         Advice(
-            f"waiting for a learner ({names}) to be defragmented; if this lasts, run ",
+            "if this lasts, run ",
             Command(
                 "e2d status",
                 where=on_nodes(view.member.name for view in membership.learners),
@@ -307,7 +310,7 @@ def _for_learners(
             " there, or run ",
             Command("e2d etcdctl member remove ID"),
             ", and e2d adds it again",
-        )
+        ),
     )
 
 
@@ -374,7 +377,9 @@ def _defragment(membership: Membership) -> RepairStep:
 
 
 def _still_full(status: EtcdStatus, quota_bytes: int, *, compacts: bool) -> str:
-    sizes = f"{mebibytes(status.db_size_bytes)} of the quota's {mebibytes(quota_bytes)}"
+    sizes = (
+        f"{format_size(status.db_size_bytes)} of the quota's {format_size(quota_bytes)}"
+    )
     cause = (
         f"current keys take {sizes}. Delete keys that you do not need"
         if compacts

@@ -21,7 +21,7 @@ from e2d.cluster.membership.requests import RequestRefusal
 from e2d.cluster.restarts.record import RestartRecord, Task
 from e2d.cluster.restarts.rules import UNDECODABLE, restart_record
 from e2d.cluster.situation import Membership, Situation
-from e2d.cluster.wording import list_names, mebibytes
+from e2d.cluster.wording import format_size, list_names
 
 _NOT_KNOWN = RequestRefusal(
     Advice(
@@ -131,7 +131,7 @@ def _cannot_defragment(membership: Membership) -> str | None:
                 Command("e2d status"),
             )
         if report is not None and not report.has_room:
-            needed = mebibytes(disk_needed(in_use(view.answer)))
+            needed = format_size(disk_needed(in_use(view.answer)))
             return (
                 f"{title(view.member)} needs {needed} on the disk of its data"
                 " directory, and less is free: make room there"

@@ -23,12 +23,20 @@ from e2d.status.document import Status
 from e2d.status.findings.finders import OF_AGENTS, OF_NODES, agent_risk
 from e2d.status.findings.finding import Finding
 
-__all__ = ["Finding", "agent_risk", "findings_of", "is_healthy", "listed"]
+__all__ = [
+    "Finding",
+    "agent_risk",
+    "findings_of",
+    "is_healthy",
+    "listed",
+    "without_repeats",
+]
 
 _CAUSES = {
     Code.NOT_SERVING.value: (Code.STANDS_STILL, Code.CORRUPT),
     Code.TOO_FEW_VOTERS.value: (Code.NOT_ADDED, Code.CHANGING),
     Code.NO_USABLE_BACKUPS.value: (Code.AGENT_WAITS, Code.BACKUP),
+    Code.RETENTION.value: (Code.AGENT_WAITS,),
 }
 """For the code of an effect, the codes of its possible causes, the deepest first."""
 
@@ -64,10 +72,14 @@ def is_healthy(findings: Iterable[Finding]) -> bool:
 
 def listed(findings: Iterable[Finding]) -> list[Finding]:
     """The findings without those that a cause explains, and other nodes' settings."""
+    return [one for one in findings if not (one.cause or one.is_remote_setting)]
+
+
+def without_repeats(findings: Sequence[Finding]) -> list[Finding]:
+    """Keep one warning of each code about the whole cluster: this node's, if any."""
+    first = {one.code: one for one in reversed(findings) if one.is_about_cluster}
     return [
-        finding
-        for finding in findings
-        if not finding.cause and (finding.traits.is_relayed or not finding.is_relayed)
+        one for one in findings if not one.is_about_cluster or one is first[one.code]
     ]
 
 

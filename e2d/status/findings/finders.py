@@ -96,7 +96,9 @@ def _warnings(status: Status) -> Iterator[Finding]:
     own = _own_name(status)
     equals: dict[tuple[str, str], list[NodeWarning]] = {}
     for warning in sorted(status.warning_details, key=lambda one: one.node != own):
-        if warning.code and not _is_said_better(warning, status):
+        if warning.code and not (
+            _is_said_better(warning, status) or _is_outdated(warning, status)
+        ):
             equals.setdefault((warning.code, warning.message), []).append(warning)
     for first, *others in equals.values():
         nodes = tuple(sorted({one.node or own for one in (first, *others)}))
@@ -115,6 +117,13 @@ def _is_said_better(warning: NodeWarning, status: Status) -> bool:
         other.drill == warning.drill and not other.is_quoted
         for other in status.warning_details
     )
+
+
+def _is_outdated(warning: NodeWarning, status: Status) -> bool:
+    """Whether another node still tells of a full database, whose alarm has ended."""
+    is_remote = warning.node not in (None, _own_name(status))
+    has_ended = status.ready and status.cluster.alarms == ()
+    return warning.code == Code.NO_SPACE.value and is_remote and has_ended
 
 
 def _own_warning(status: Status, code: Code) -> Finding | None:

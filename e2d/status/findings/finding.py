@@ -70,6 +70,17 @@ class Finding:
         return self.remedy or (self.cause.advice if self.cause else None)
 
     @property
+    def is_about_cluster(self) -> bool:
+        """Whether other nodes' findings with its code say the same."""
+        is_about_disk = self.warning and self.warning.is_about_disk
+        return self.traits.about_cluster and not is_about_disk
+
+    @property
+    def is_remote_setting(self) -> bool:
+        """Whether it is about other nodes' settings, which only the page shows."""
+        return self.is_relayed and not self.traits.is_relayed
+
+    @property
     def is_halt(self) -> bool:
         """Whether e2d has halted on this node because of it."""
         return self.is_plan and self.traits.rank is Rank.HALT

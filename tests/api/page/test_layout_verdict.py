@@ -219,7 +219,7 @@ class WarningTests(SynchronousTestCase):
         others = ("E2D-W33: gossip is not encrypted", BACKUP, "E2D-W48: hook 1 fails")
         page = Shown(beside(three("well", "unanswering"), n2={"warnings": others}))
         self.assertIn("hook 1 fails", page["findings"])
-        self.assertRegex(page["more-warnings"], "^1 more warning On n2: gossip")
+        self.assertRegex(page["more-warnings"], "^1 note on other .* On n2: gossip")
 
     def test_colour(self):
         """A setting that an operator has chosen does not make the page amber."""
@@ -232,7 +232,7 @@ class WarningTests(SynchronousTestCase):
         """Its node's halt is shown beside the verdict."""
         halt = "E2D-H01: etcd failed 9 times. What to do: read its log"
         page = Shown(beside(three("well", "unanswering"), n3={"warnings": (halt,)}))
-        self.assertTrue(page["findings"].startswith("Problem: n3 does not answer."))
+        self.assertRegex(page["findings"], "^Effect of E2D-H01: n3 does not answer.")
         self.assertIn("On n3: etcd failed 9 times.", page["findings"])
         self.assertEqual(page["findings"].count("What to do"), 1)
         self.assertEqual(page.links(), ["?runbook=E2D-W85", "?runbook=E2D-H01"])

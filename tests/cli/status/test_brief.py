@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from datetime import UTC, datetime
 from textwrap import dedent
 
@@ -17,8 +18,9 @@ from e2d.status.report import RecoveryReport, Report
 from e2d.status.warnings import coded
 from simulation.fake_daemon import failed_report, starting_report
 from tests.api.page.samples import backed_up, waiting
-from tests.api.page.shown import beside
+from tests.api.page.shown import Shown, beside
 from tests.cli.status.shown import received
+from tests.cli.status.shown import shown as shown_in_full
 from tests.status.samples import three
 
 
@@ -47,13 +49,33 @@ class BriefTests(SynchronousTestCase):
             """),
         )
 
+    def test_whole_cluster(self) -> None:
+        """Such a warning comes once, in this node's words, except with ``--full``."""
+        for code in (Code.BACKUPS_VANISHED, Code.NEARLY_FULL, Code.LEADER_CHANGES):
+            others = {
+                name: {"warnings": (f"{code.value}: {name}-words",)}
+                for name in ("n2", "n3")
+            }
+            report = beside(backed_up(), **others)
+            self.assertEqual(shown(report).count("-words"), 1)
+            report = evolve(report, warnings=coded(code, "own-words"))
+            for text in (shown(report), Shown(report)["findings"]):
+                self.assertEqual(re.findall(r"(\w+)-words", text), ["own"])
+            self.assertEqual(shown_in_full(report).count("-words"), 3)
+
+    def test_disk_elsewhere(self) -> None:
+        """A full disk is not hidden by the database's warning, which has its code."""
+        disk = {"warnings": ("E2D-W47: the disk of /d has only 27 MiB free",)}
+        report = evolve(backed_up(), warnings=coded(Code.NEARLY_FULL, "it fills"))
+        self.assertIn("on n2: the disk of /d", shown(beside(report, n2=disk)))
+
     def test_member_down_and_a_warning(self) -> None:
         """The first line has only the member, and each remedy comes once."""
         warnings = coded(Code.HOOK, Problem("hook 1 fails", "fix the hook"))
         self.assertEqual(
             shown(evolve(three("well", "silent"), warnings=warnings)),
             dedent("""\
-            serving: degraded; n3 does not answer; 2 of 3 voters up
+            serving: degraded; n3 does not answer; 2 of 3 voters up; no backups
             do:       check n3: run `e2d status` there, or start the machine if it is \
 off
             warning   E2D-W48: hook 1 fails; fix the hook

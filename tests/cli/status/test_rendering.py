@@ -200,7 +200,9 @@ class StatusTests(SynchronousTestCase):
 
     def test_too_few(self) -> None:
         """A cluster below its target size is advised to get another node."""
-        self.assertRegex(shown(three("well")), "target size.*\ndo: .* another machine")
+        self.assertRegex(
+            shown(three("well")), "target size.*\n.*\ndo: .* another machine"
+        )
 
     def test_paused(self) -> None:
         """A pause is shown with what is left of it, who asked and why."""
@@ -263,7 +265,7 @@ class StatusTests(SynchronousTestCase):
         status = received(evolve(serving_report(), warnings=warnings))
         self.assertEqual(
             [each.text for each in status_lines(status)[:2]],
-            ["serving: b", "warning   E2D-W33: a"],
+            ["serving: b; no backups", "warning   E2D-W33: a"],
         )
 
     def test_full(self) -> None:
@@ -283,7 +285,8 @@ class StatusTests(SynchronousTestCase):
         self.assertEqual(
             [*lines[:2], lines[-1]],
             [
-                "serving, but (E2D-W12): etcd takes no writes (alarm NOSPACE)",
+                "serving, but (E2D-W12): etcd takes no writes (alarm NOSPACE);"
+                " no backups",
                 "do:       make room",
                 "see:      e2d explain E2D-W12",
             ],
@@ -303,7 +306,7 @@ class StatusTests(SynchronousTestCase):
         self.assertEqual(
             shown(evolve(report, plan=plan)).splitlines()[:3],
             [
-                "serving, but halted (E2D-H10): gone",
+                "serving, but halted (E2D-H10): gone; no backups",
                 "do:       save",
                 "then:     nothing happens until the cause is removed",
             ],
@@ -322,7 +325,8 @@ class StatusTests(SynchronousTestCase):
         plan = evolve(report.plan, code="E2D-W11", reason="denied", remedy="set it")
         lines = shown(evolve(report, cluster=cluster, plan=plan)).splitlines()
         self.assertEqual(
-            lines[:2], ["serving, but (E2D-W11): denied", "do:       set it"]
+            lines[:2],
+            ["serving, but (E2D-W11): denied; no backups", "do:       set it"],
         )
         self.assertIn(
             "members   not known: etcd refused to list them: etcdserver: user name is"

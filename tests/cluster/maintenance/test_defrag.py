@@ -208,8 +208,8 @@ class ObstacleTests(SynchronousTestCase):
     def test_disk(self) -> None:
         """It warns, too. What an earlier attempt has left counts as free."""
         seen = fragmented(free_bytes=434 * MB)
-        self.assert_waits("414 MiB", seen)
-        self.assertIn("414 MiB", defrag_warning(Situation(seen, THREE)))
+        self.assert_waits("434.2 MB", seen)
+        self.assertIn("434.2 MB", defrag_warning(Situation(seen, THREE)))
         left = fragmented(free_bytes=434 * MB, leftover_bytes=MB)
         self.assertIsInstance(turn(left), StartDefrag)
 
@@ -313,7 +313,7 @@ class OrderTests(SynchronousTestCase):
     def test_disk(self) -> None:
         """The disks of all nodes are checked first."""
         seen = reporting(fragmented(), 3, has_room=False)
-        self.assertRegex(self.refusal(seen), "n3 .* 414 MiB")
+        self.assertRegex(self.refusal(seen), "n3 .* 434.2 MB")
 
     def test_other_order(self) -> None:
         """Neither kind is taken for the other."""

@@ -78,6 +78,12 @@ class StepTests(SynchronousTestCase):
         self.assertNotIn(Defragment(12), found)
         self.assertIn(word, found[-1].reason)
 
+    def test_remedy_of_a_wait(self) -> None:
+        """It stands apart from the reason."""
+        (held,) = steps(seen_by(alarms=(2, 3), sizes=(800, 990, 990)), 1)
+        self.assertRegex(held.reason, "repaired first$")
+        self.assertIn("e2d status", held.remedy)
+
     def test_no_alarm(self) -> None:
         """A full database alone is not its business."""
         self.assertEqual(steps(seen_by(alarms=()), 1), [None])
