@@ -276,7 +276,7 @@ def _risks_of_agent(status: Status) -> Iterator[Finding]:
 
 def agent_risk(status: Status) -> str | None:
     """Why an agent's backups may lack current data; None if they are current."""
-    return next((one.text for finder in _RISKS for one in finder(status)), None)
+    return next((one.text for finder in AGENT_RISKS for one in finder(status)), None)
 
 
 def _unknown_risk(status: Status) -> Iterator[Finding]:
@@ -354,8 +354,8 @@ The finders of a node that runs etcd. The reasons for not being ready come first
 equally bad findings, the earlier one leads.
 """
 
-_RISKS: tuple[Finder, ...] = (_stuck, _plan, _risks_of_agent)
+AGENT_RISKS: tuple[Finder, ...] = (_stuck, _plan, _risks_of_agent)
 """The finders of the reasons why an agent is not ready."""
 
-OF_AGENTS = (*_RISKS, _unknown_risk, _warnings, _no_usable_backups, _users_unknown)
+OF_AGENTS = (*AGENT_RISKS, _unknown_risk, _warnings, _no_usable_backups, _users_unknown)
 """The finders of a backup agent, in the same order."""
