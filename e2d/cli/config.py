@@ -9,10 +9,8 @@ from __future__ import annotations
 
 import json
 import os
-import re
 import sys
-from collections.abc import Callable, Iterator
-from contextlib import suppress
+from collections.abc import Iterator
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
@@ -20,30 +18,25 @@ import click
 from attrs import evolve
 
 from e2d.advice import Advice
+from e2d.cli.daemon.files import default_file, local_file, packaged_file
+from e2d.cli.daemon.loading import load
 from e2d.cli.options import config_option
 from e2d.cli.terminal import (
     WrongUsage,
     advise_for_file,
     completed,
     echo,
-    require_agent_command,
-    warn_of_ignored,
 )
 from e2d.config import (
     ConfigProblem,
     ConfigurationError,
     Loaded,
-    read_configuration,
     show,
 )
-from e2d.config.document import MAXIMUM_BYTES
-from e2d.config.loading import DEFAULT_FILE
-from e2d.config.needs import EVERYTHING, Needs
-from e2d.config.original_flags import CREDENTIALS, OriginalFlags
+from e2d.config.needs import Needs
 from e2d.config.sections.gossip import parse_ring_keys
 from e2d.config.sections.snapshot import other_scheme
 from e2d.formats.text_files import text_of
-from e2d.host.facts import host_facts, this_host
 from e2d.model.codes import Code, is_acknowledged
 
 if TYPE_CHECKING:
@@ -52,12 +45,6 @@ if TYPE_CHECKING:
 
 
 _WRONG_CONFIGURATION = 2
-
-ETC = "/etc"
-"""
-The directory under which the packaged service looks for its configuration; see
-packaging/libexec/start.
-"""
 
 file_option = config_option(
     "path",
@@ -175,36 +162,6 @@ def file_or_default(path: str | None) -> str | None:
     return _announced(default_file(_running_file))
 
 
-def default_file(running: Callable[[], str | None]) -> str | None:
-    """
-    The file that a command reads without ``-c``: that in the working directory, else
-    the packaged service's, else that of the daemon or agent that is running.
-
-    :param running: finds the last of these.
-    """
-    if _has_own_settings():
-        return local_file()
-    return service_file() or running()
-
-
-def local_file() -> str | None:
-    """The absolute path of the configuration file in the working directory, if any."""
-    return os.path.abspath(DEFAULT_FILE) if os.path.lexists(DEFAULT_FILE) else None
-
-
-def service_file() -> str | None:
-    """The packaged service's file, unless there are settings that come before it."""
-    if _has_own_settings():
-        return None
-    return next(filter(os.path.exists, _service_files()), None)
-
-
-def _has_own_settings() -> bool:
-    """Whether ``e2d run`` has settings in the working directory or the environment."""
-    variables = OriginalFlags(environment=os.environ).texts.keys() - CREDENTIALS
-    return bool(variables or local_file())
-
-
 def _running_file() -> str | None:
     from e2d.cli.daemon.access import DaemonLocation, daemon_file
 
@@ -212,7 +169,7 @@ def _running_file() -> str | None:
 
 
 def _running_or_unedited_file() -> str | None:
-    unedited = _packaged_file()
+    unedited = packaged_file()
     return _running_file() or (unedited if os.path.exists(unedited) else None)
 
 
@@ -221,52 +178,6 @@ def _announced(path: str | None) -> str | None:
         click.echo(f"reading {path}", err=True)
         advise_for_file(path)
     return path
-
-
-def _packaged_file() -> str:
-    return f"{ETC}/e2d/e2d.yaml"
-
-
-def _service_files() -> list[str]:
-    """The configuration files that the packaged service tries, in order."""
-    older = [f"{ETC}/e2d/config.yaml", f"{ETC}/e2d.yaml"]
-    with suppress(OSError), open(_packaged_file(), "rb") as file:
-        if re.search(rb"(?m)^requiredClusterSize: CHOOSE", file.read(MAXIMUM_BYTES)):
-            return older
-    return [_packaged_file(), *older]
-
-
-def load(path: str | None, needs: Needs = EVERYTHING) -> Loaded:
-    """
-    Read a configuration as the daemon would here. Errors in settings that the command
-    does not need are only warnings.
-
-    :raises ConfigurationError: the needed keys have errors.
-    """
-    loaded = load_quietly(path, needs)
-    if loaded.configuration.is_agent:
-        require_agent_command(loaded.source)
-    warn_of_ignored(loaded.ignored)
-    return loaded
-
-
-def load_quietly(path: str | None, needs: Needs) -> Loaded:
-    """
-    Read a configuration for a command, without warning of errors in settings that the
-    command does not use.
-
-    This is for a file with which no daemon has to start.
-
-    :param needs: the settings that the command uses.
-    """
-    return read_configuration(
-        path,
-        opener=lambda name: open(name, "rb"),
-        standard_input=sys.stdin.buffer,
-        host=this_host() if needs.addresses else host_facts("127.0.0.1"),
-        original=OriginalFlags(environment=os.environ),
-        needs=needs,
-    )
 
 
 def load_or_refuse(path: str | None, needs: Needs) -> Loaded:

@@ -10,7 +10,7 @@ import click
 from attrs import evolve
 
 from e2d.advice import ELSEWHERE, Advice, Command
-from e2d.cli.config import file_or_default, json_option, load_quietly
+from e2d.cli.config import file_or_default, json_option
 from e2d.cli.daemon.access import (
     DaemonLocation,
     configured_candidates,
@@ -18,6 +18,7 @@ from e2d.cli.daemon.access import (
     socket_candidates,
 )
 from e2d.cli.daemon.finding import SocketCandidate, find_daemon
+from e2d.cli.daemon.loading import load_quietly
 from e2d.cli.options import config_option
 from e2d.cli.terminal import (
     Failed,

@@ -53,7 +53,7 @@ def _target(context: click.Context) -> Target:
 
     No other daemon is asked to find out whether that option was needed.
     """
-    from e2d.cli.config import default_file, local_file
+    from e2d.cli.daemon.files import default_file, local_file
 
     target: Target = context.meta.get(__name__, Target())
     names = (param.name for param in context.command.params if "--config" in param.opts)

@@ -14,11 +14,11 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.advice import Advice, Command, commands_of
 from e2d.advice.target import PACKAGED_SOCKET, Target
-from e2d.cli import config as commands
 from e2d.cli.backups.access import configuration_or_default
 from e2d.cli.backups.commands import snapshot
 from e2d.cli.certs.commands import certs
 from e2d.cli.config import config
+from e2d.cli.daemon import files as daemon_files
 from e2d.cli.status.commands import status
 from e2d.cli.terminal import WrongUsage, advise_for, completed
 from e2d.config import needs
@@ -417,7 +417,7 @@ class PackagedTests(SynchronousTestCase):
         (self.etc / "e2d").mkdir(parents=True)
         self.file = self.etc / "e2d" / "e2d.yaml"
         self.file.write_text(_EXPLICIT + "foo: 1")
-        self.patch(commands, "ETC", str(self.etc))
+        self.patch(daemon_files, "ETC", str(self.etc))
         self.addCleanup(os.chdir, os.getcwd())
         os.chdir(self.etc)
 

@@ -10,7 +10,7 @@ from hypothesis.strategies import binary
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.archive.recipients import parse_key
-from e2d.cli.config import load
+from e2d.cli.daemon.loading import load
 from e2d.cli.gossip import _read_or_generate_key
 from e2d.config import ConfigurationError
 from e2d.config.needs import DAEMON

@@ -14,7 +14,7 @@ from e2d.archive.errors import ArchiveError
 from e2d.cli.backups.access import make_fetcher
 from e2d.cli.backups.options import KeyOptions
 from e2d.cli.backups.output import progress_bar
-from e2d.cli.config import load_quietly
+from e2d.cli.daemon.loading import load_quietly
 from e2d.config import needs
 from e2d.config.configuration import Configuration
 from e2d.config.problems import ConfigurationError

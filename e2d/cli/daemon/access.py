@@ -127,7 +127,7 @@ def socket_candidates(where: DaemonLocation) -> list[SocketCandidate]:
 def _candidates(where: DaemonLocation) -> list[SocketCandidate]:
     if where.socket is not None:
         return [SocketCandidate(path=where.socket)]
-    from e2d.cli.config import service_file
+    from e2d.cli.daemon.files import service_file
 
     candidates = configured_candidates(where.config, *_read_locations(where.config))
     if where.config is None and (packaged := service_file()):
@@ -200,7 +200,7 @@ def _default_candidates(data_dir: str) -> list[SocketCandidate]:
 
 def _read_locations(config: str | None) -> tuple[str, str | None]:
     """Read the absolute path of the data directory, and ``api.socket``."""
-    from e2d.cli.config import load
+    from e2d.cli.daemon.loading import load
     from e2d.config.needs import DAEMON
     from e2d.config.problems import ConfigurationError
 
@@ -228,7 +228,7 @@ def _read_locations(config: str | None) -> tuple[str, str | None]:
 
 def _default_file_has_daemon() -> bool:
     """Whether the default file leads to a socket, even if it has errors elsewhere."""
-    from e2d.cli.config import load_quietly
+    from e2d.cli.daemon.loading import load_quietly
     from e2d.config.needs import DAEMON
 
     configuration = load_quietly(None, DAEMON).configuration

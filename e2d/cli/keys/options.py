@@ -16,7 +16,7 @@ from e2d.cli.backups.options import (
     KeyOptions,
     key_arguments,
 )
-from e2d.cli.config import default_file
+from e2d.cli.daemon.files import default_file
 from e2d.cli.key_access import key_of
 from e2d.cli.terminal import (
     WrongUsage,

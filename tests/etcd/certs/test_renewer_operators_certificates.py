@@ -14,7 +14,7 @@ from cryptography import x509
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.cli.config import load
+from e2d.cli.daemon.loading import load
 from e2d.cli.program import program
 from e2d.discovery import host
 from e2d.etcd.certs.pem_files import may_be_client, read_certificates

@@ -15,7 +15,7 @@ from tests.harness.nodes.releases import PREVIOUS, install
 
 _MAIN = "from e2d.cli import main; main()"
 _PACKAGED = (
-    "import e2d.cli.config as c, e2d.advice.target as a;"
+    "import e2d.cli.daemon.files as c, e2d.advice.target as a;"
     " c.ETC = 'etc'; a.PACKAGED_SOCKET = 'none.sock';"
     # As for root, who does not see the links to the sockets of the user e2d.
     " import os; os.environ['XDG_RUNTIME_DIR'] += '/etc';"

@@ -1,0 +1,45 @@
+"""Reads a configuration for a command, as the daemon would on this machine."""
+
+from __future__ import annotations
+
+import os
+import sys
+
+from e2d.cli.terminal import require_agent_command, warn_of_ignored
+from e2d.config import Loaded, read_configuration
+from e2d.config.needs import EVERYTHING, Needs
+from e2d.config.original_flags import OriginalFlags
+from e2d.host.facts import host_facts, this_host
+
+
+def load(path: str | None, needs: Needs = EVERYTHING) -> Loaded:
+    """
+    Read a configuration as the daemon would here. Errors in settings that the command
+    does not need are only warnings.
+
+    :raises ConfigurationError: the needed keys have errors.
+    """
+    loaded = load_quietly(path, needs)
+    if loaded.configuration.is_agent:
+        require_agent_command(loaded.source)
+    warn_of_ignored(loaded.ignored)
+    return loaded
+
+
+def load_quietly(path: str | None, needs: Needs) -> Loaded:
+    """
+    Read a configuration for a command, without warning of errors in settings that the
+    command does not use.
+
+    This is for a file with which no daemon has to start.
+
+    :param needs: the settings that the command uses.
+    """
+    return read_configuration(
+        path,
+        opener=lambda name: open(name, "rb"),
+        standard_input=sys.stdin.buffer,
+        host=this_host() if needs.addresses else host_facts("127.0.0.1"),
+        original=OriginalFlags(environment=os.environ),
+        needs=needs,
+    )
