@@ -50,7 +50,12 @@ from e2d.cluster.conditions import Condition, PeersUnheard
 from e2d.cluster.etcd_keys import CHANGE, PREFIX, SIZE
 from e2d.cluster.membership.members import title
 from e2d.cluster.observation import Observation
-from e2d.cluster.peers import held_member, is_local, undecodable_members
+from e2d.cluster.peers import (
+    held_member,
+    is_local,
+    list_with_states,
+    undecodable_members,
+)
 from e2d.cluster.recovery.generations import (
     generation_of,
     unrestored_writes,
@@ -99,7 +104,7 @@ from e2d.cluster.steps import (
     UpdatePeerURL,
     Wait,
 )
-from e2d.cluster.wording import list_names, list_with_states
+from e2d.cluster.wording import list_names
 from e2d.formats.peer_urls import address_in, usual_spelling
 from e2d.model import (
     ClusterID,

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import assert_never
 
 from attrs import frozen
 
 from e2d.cluster.observation import Observation
 from e2d.cluster.policy import Policy
+from e2d.cluster.wording import list_names
 from e2d.model import (
     Address,
     BootstrapProposal,
@@ -354,3 +355,10 @@ def data_text(kind: DataKind | None) -> str:
         DataKind.LONG_MISSING: "data long missing",
     }
     return "data unknown" if kind is None else texts.get(kind, f"data {kind.value}")
+
+
+def list_with_states(members: Iterable[GossipMember | Peer]) -> str:
+    """List the names of nodes, each with its gossip state."""
+    return list_names(
+        f"{member.name} ({member.gossip_state.value})" for member in members
+    )

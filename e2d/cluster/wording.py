@@ -9,11 +9,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from e2d.cluster.peers import Peer
-    from e2d.model import GossipMember
 
 MAX_NAMES = 8
 """How many names one message lists at most, so that the line stays readable."""
@@ -29,13 +24,6 @@ def list_names(names: Iterable[str], most: int = MAX_NAMES) -> str:
     named = ", ".join(all_names[:most])
     left_out = len(all_names) - most
     return named if left_out <= 0 else f"{named} and {left_out} more"
-
-
-def list_with_states(members: Iterable[GossipMember | Peer]) -> str:
-    """List the names of nodes, each with its gossip state."""
-    return list_names(
-        f"{member.name} ({member.gossip_state.value})" for member in members
-    )
 
 
 _UNITS = (("d", 86400), ("h", 3600), ("m", 60), ("s", 1))

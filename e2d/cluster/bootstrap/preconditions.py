@@ -42,6 +42,7 @@ from e2d.cluster.peers import (
     Peer,
     copies_of_this_disk,
     data_text,
+    list_with_states,
     own_addresses,
     undecodable_members,
 )
@@ -49,7 +50,7 @@ from e2d.cluster.policy import Policy
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import Halt, Wait
 from e2d.cluster.trust.plaintext import plaintext_bootstrap
-from e2d.cluster.wording import list_names, list_with_states
+from e2d.cluster.wording import list_names
 from e2d.model import Address, DataKind, NodeID, NodeStatus
 from e2d.model.codes import Code
 from e2d.model.ring import CLASH_SECONDS

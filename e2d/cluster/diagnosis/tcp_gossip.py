@@ -22,9 +22,10 @@ from e2d.cluster.membership.evidence import (
     unconfirmed_by,
 )
 from e2d.cluster.membership.members import title
+from e2d.cluster.peers import list_with_states
 from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.steps import Wait
-from e2d.cluster.wording import list_names, list_with_states
+from e2d.cluster.wording import list_names
 from e2d.model import DataKind
 from e2d.model.codes import Code
 
