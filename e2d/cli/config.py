@@ -18,8 +18,8 @@ import click
 from attrs import evolve
 
 from e2d.advice import Advice
-from e2d.cli.daemon.files import default_file, local_file, packaged_file
-from e2d.cli.daemon.loading import load
+from e2d.cli.daemon.files import default_file, local_file, packaged_file, service_file
+from e2d.cli.daemon.loading import load, require_directory
 from e2d.cli.options import config_option
 from e2d.cli.terminal import (
     WrongUsage,
@@ -34,6 +34,7 @@ from e2d.config import (
     show,
 )
 from e2d.config.needs import Needs
+from e2d.config.portable import SERVICE_DATA
 from e2d.config.sections.gossip import parse_ring_keys
 from e2d.config.sections.snapshot import other_scheme
 from e2d.formats.text_files import text_of
@@ -155,7 +156,8 @@ def file_or_default(path: str | None) -> str | None:
 
     Commands that destroy backups or a cluster must not fall back on a file elsewhere.
 
-    :raises WrongUsage: several daemons run, and none has the packaged service's file.
+    :raises WrongUsage: several daemons run, and none has the packaged service's file;
+        or as for `require_directory`.
     """
     if path is not None or local_file():
         return path
@@ -175,6 +177,8 @@ def _running_or_unedited_file() -> str | None:
 
 def _announced(path: str | None) -> str | None:
     if path is not None:
+        if path == service_file():
+            require_directory(path, SERVICE_DATA if path == packaged_file() else "/")
         click.echo(f"reading {path}", err=True)
         advise_for_file(path)
     return path

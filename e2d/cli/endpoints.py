@@ -15,6 +15,7 @@ from e2d.cli.daemon.access import (
     DaemonLocation,
     configured_candidates,
     require_address,
+    require_daemon_directory,
     socket_candidates,
 )
 from e2d.cli.daemon.finding import SocketCandidate, find_daemon
@@ -29,7 +30,7 @@ from e2d.cli.terminal import (
     understood,
 )
 from e2d.config import ConfigurationError
-from e2d.config.needs import ENDPOINTS
+from e2d.config.needs import DISCOVER, ENDPOINTS, LOGIN, Needs
 from e2d.config.sections.certificates import ClientAuth
 from e2d.model import EtcdMember, EtcdRole, MemberID, format_id
 from e2d.model.etcd import endpoints_of
@@ -234,6 +235,7 @@ def _daemon_file(status: Status) -> Configuration:
                 ", or give -c a file with the cluster's discovery",
             )
         )
+    require_daemon_directory(status, Needs((*LOGIN.paths, *DISCOVER.paths)))
     return load_for_client(status.node.config)
 
 

@@ -18,6 +18,7 @@ from e2d.cli.daemon.access import (
     daemon_options,
     read_status,
     require_address,
+    require_daemon_directory,
 )
 from e2d.cli.endpoints import load_for_client, member_url, members_of
 from e2d.cli.terminal import Failed, NotForAgent, WrongUsage
@@ -28,7 +29,9 @@ from e2d.support.files import explain_error
 from e2d.support.machine.executables import execution_failure
 
 if TYPE_CHECKING:
-    from e2d.config.configuration import Configuration
+    from e2d.status.document import Status
+from e2d.config.configuration import Configuration
+from e2d.config.needs import LOGIN
 
 _REFUSED = b"authentication failed"
 """
@@ -71,7 +74,7 @@ def etcdctl(where: DaemonLocation, words: Sequence[str]) -> None:
         if "endpoints" not in given:
             require_address(status)
         version = status.etcd.version
-        path = status.node.config
+        path = where.config or _daemon_file(status)
         takes_one = tuple(words[:2]) == ("snapshot", "save")
         voters = () if takes_one else endpoints_of(members_of(status))
         urls = ",".join(voters) or status.etcd.client_url
@@ -97,6 +100,11 @@ def etcdctl(where: DaemonLocation, words: Sequence[str]) -> None:
         os.execvpe(program, ["etcdctl", *words], _environment(flags, given))  # noqa: S606 - no shell
     except OSError as error:
         raise Failed(_why_not_run(program, etcd_directory, error)) from None
+
+
+def _daemon_file(status: Status) -> str:
+    require_daemon_directory(status, LOGIN)
+    return status.node.config
 
 
 def _why_not_run(program: str, etcd_directory: str, error: OSError) -> str:

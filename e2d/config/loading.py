@@ -22,7 +22,7 @@ from e2d.config.needs import EVERYTHING, Needs
 from e2d.config.network import Listen
 from e2d.config.original_flags import NO_FLAGS, OriginalFlags, given_settings
 from e2d.config.own_address import AddressSettings
-from e2d.config.portable import resolve_paths
+from e2d.config.portable import relative_keys, resolve_paths
 from e2d.config.problems import ConfigProblem, ConfigurationError, Place, ProblemLog
 from e2d.config.settings import Given, Settings, is_for_agent, read_settings
 from e2d.config.writing import in_one_line
@@ -46,6 +46,7 @@ class Loaded:
     :param notice: a line that shows which configuration keys correspond to the given
         flags and environment variables of Go e2d; "" if none were given.
     :param ignored: errors in keys that the caller does not need.
+    :param relative_keys: the keys whose paths depend on the working directory.
     :param on_host: loads the same text again, with other facts about the host.
     """
 
@@ -54,6 +55,7 @@ class Loaded:
     source: str
     notice: str = ""
     ignored: tuple[ConfigProblem, ...] = ()
+    relative_keys: tuple[str, ...] = field(default=(), eq=False)
     address_settings: AddressSettings = field(eq=False)
     on_host: Callable[[HostFacts], Loaded] = field(eq=False)
 
@@ -106,6 +108,7 @@ def load(
         source=source,
         notice=_notice(given, settings),
         ignored=errors,
+        relative_keys=relative_keys(settings),
         address_settings=address_settings(settings),
         on_host=lambda other: load(
             text,

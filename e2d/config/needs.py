@@ -36,11 +36,11 @@ class Needs:
     @property
     def addresses(self) -> bool:
         """Whether the command depends on this host's address."""
-        return any(map(self._uses, _ADDRESSES))
+        return any(map(self.uses, _ADDRESSES))
 
     def stopped_by(self, error: ConfigProblem) -> bool:
         """Whether a configuration error may affect a key that the command uses."""
-        if not error.key or any(map(self._uses, error.about or (error.key,))):
+        if not error.key or any(map(self.uses, error.about or (error.key,))):
             return True
         if error.key in SECTIONS or any(
             _within(error.key, known) for known in (*KEYS, *ALIASES)
@@ -48,9 +48,10 @@ class Needs:
             return False
         # Of a key that is given twice, only the last part of the path is known.
         alike = (path for path in KEYS if error.key in path.split("."))
-        return self.strict or any(map(self._uses, alike))
+        return self.strict or any(map(self.uses, alike))
 
-    def _uses(self, path: str) -> bool:
+    def uses(self, path: str) -> bool:
+        """Whether the command uses the key or section with this dotted path."""
         path = ALIASES[path].path if path in ALIASES else path
         if path in {"network", "advertise", "insecure"}:
             return self.addresses
@@ -87,6 +88,7 @@ CERTIFICATES = Needs(
 )
 OWN_ETCD = Needs(_OWN_ETCD)
 ENDPOINTS = Needs((*DAEMON.paths, *DISCOVER.paths, *_OWN_ETCD, "cluster.name"))
+LOGIN = Needs(("caCert", "certs", "etcd.auth"))
 LIST = Needs(_STORE)
 OPEN = Needs((*_STORE, *_KEYS))
 DRILL = Needs((*_STORE, *_KEYS, *_TLS, "etcd", "snapshot.drill.timeout"))

@@ -6,6 +6,7 @@ every node. For example, relative paths then start at that directory.
 from __future__ import annotations
 
 import posixpath
+import re
 
 from attrs import evolve
 
@@ -45,6 +46,21 @@ def resolve_paths(
     # Outside the directory, so that a copy for another node has no member's data.
     data = SERVICE_DATA if directory == SERVICE_DIRECTORY else f"{directory}-data"
     settings.values.setdefault("dataDir", data)
+
+
+def relative_keys(settings: Settings) -> tuple[str, ...]:
+    """The keys whose paths start at the working directory, after `resolve_paths`."""
+    stores = (
+        key
+        for key in ("snapshot.file", "snapshot.copy.file")
+        if re.match("file://(?!/)", str(settings.get(key)))
+    )
+    paths = (
+        key
+        for key in sorted(_WITH_PATHS)
+        if _resolved(settings.get(key), "/") != settings.get(key)
+    )
+    return tuple(key for key in (*stores, *paths) if not settings.broken(key))
 
 
 def _resolved(value: object, directory: str) -> object:

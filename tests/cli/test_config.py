@@ -14,6 +14,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.advice import Advice, Command, commands_of
 from e2d.advice.target import PACKAGED_SOCKET, Target
+from e2d.cli import config as commands
 from e2d.cli.backups.access import configuration_or_default
 from e2d.cli.backups.commands import snapshot
 from e2d.cli.certs.commands import certs
@@ -26,6 +27,7 @@ from e2d.discovery import host
 from simulation.certificates import TestAuthority
 
 _EXPLICIT = "clientAddr: 127.0.0.1:1\npeerAddr: 127.0.0.1:2\n"
+_PLACED = _EXPLICIT + "dataDir: /nowhere/data\n"
 _BETA = "apiVersion: e2d.crit.sh/v1beta1\n"
 _HINTS = ("e2d why", "e2d snapshot list", "e2d snapshot restore")
 _STORE = "snapshot: {file: file:///x/}\n"
@@ -416,7 +418,7 @@ class PackagedTests(SynchronousTestCase):
         self.etc = Path(self.mktemp()).absolute()
         (self.etc / "e2d").mkdir(parents=True)
         self.file = self.etc / "e2d" / "e2d.yaml"
-        self.file.write_text(_EXPLICIT + "foo: 1")
+        self.file.write_text(_PLACED + "foo: 1")
         self.patch(daemon_files, "ETC", str(self.etc))
         self.addCleanup(os.chdir, os.getcwd())
         os.chdir(self.etc)
@@ -426,12 +428,12 @@ class PackagedTests(SynchronousTestCase):
         result = _runner().invoke(config, ["check"])
         self.assertEqual(2, result.exit_code)
         self.assertEqual(
-            f"reading {self.file}\n{self.file}:3:1: unknown key `foo`\n", result.stderr
+            f"reading {self.file}\n{self.file}:4:1: unknown key `foo`\n", result.stderr
         )
 
     def test_shown(self) -> None:
         """It is shown as well."""
-        self.file.write_text(_EXPLICIT)
+        self.file.write_text(_PLACED)
         self.assertIn("Addr: 127.0.0.1:2\n", _runner().invoke(config, ["show"]).stdout)
 
     def test_snapshot_commands(self) -> None:
@@ -445,9 +447,29 @@ class PackagedTests(SynchronousTestCase):
             self.assertEqual(2, result.exit_code, words)
             self.assertEqual(reads, f"reading {self.file}" in result.stderr, words)
 
+    def test_relative_paths(self) -> None:
+        """They are followed only in the service's directory, or with ``-c``."""
+        self.patch(commands, "SERVICE_DATA", str(self.file.parent))
+        for text, key in [
+            (_EXPLICIT, "dataDir"),
+            (_PLACED + "snapshot: {file: file://backups/}", "snapshot.file"),
+            (_PLACED + "snapshot: {keyFiles: [/a.key, b.key]}", "snapshot.keyFiles"),
+        ]:
+            self.file.write_text(text)
+            error = self.assertRaises(WrongUsage, commands.file_or_default, None)
+            self.assertRegex(error.message, rf"\({key}\).* in {self.file.parent}$")
+        self.assertEqual(commands.file_or_default(str(self.file)), str(self.file))
+        os.chdir(self.file.parent)
+        self.assertIn("reading", _runner().invoke(config, ["show"]).stderr)
+
+    def test_portable_paths(self) -> None:
+        """They start at the file's directory, so the command works anywhere."""
+        self.file.write_text(_BETA + _EXPLICIT + "portable: true\ncaCert: ca.crt")
+        self.assertIn("reading", _runner().invoke(config, ["show"]).stderr)
+
     def test_certificates(self) -> None:
         """Its certificates are shown, unless the working directory has some."""
-        self.file.write_text(f"{_EXPLICIT}caCert: {self.etc}/pki/ca.crt")
+        self.file.write_text(f"{_PLACED}caCert: {self.etc}/pki/ca.crt")
         _runner().invoke(certs, ["init", "--cert-dir", "pki"])
         self.assertIn("pki/ca.crt", _runner().invoke(certs, ["show"]).stdout)
         Path("client.crt").touch()
@@ -466,7 +488,7 @@ class PackagedTests(SynchronousTestCase):
 
     def test_the_working_directory_comes_first(self) -> None:
         """A ``config.yaml`` is what ``e2d run`` would read here."""
-        Path("config.yaml").write_text(_EXPLICIT)
+        Path("config.yaml").write_text(_PLACED)
         self.assertEqual("ok\n", _runner().invoke(config, ["check"]).stdout)
 
     def test_variables_come_first(self) -> None:
@@ -493,7 +515,7 @@ class PackagedTests(SynchronousTestCase):
 
     def test_hints_beside_another_file(self) -> None:
         """All name it if a plain command would read ``config.yaml``."""
-        Path("config.yaml").write_text(_EXPLICIT)
+        Path("config.yaml").write_text(_PLACED)
         self.assertEqual(self.hints("-c", str(self.file)), [f"-c {self.file}"] * 3)
 
     def test_hints_of_a_daemon_started_by_hand(self) -> None:
@@ -504,13 +526,13 @@ class PackagedTests(SynchronousTestCase):
 
     def test_not_edited(self) -> None:
         """A file that was never edited fails the check, and defaults are shown."""
-        self.file.write_text(_EXPLICIT + "requiredClusterSize: CHOOSE")
+        self.file.write_text(_PLACED + "requiredClusterSize: CHOOSE")
         self.assertIn("CHOOSE", _runner().invoke(config, ["check"]).stderr)
         self.assertEqual(0, _runner().invoke(config, ["show"]).exit_code)
 
     def test_the_file_of_go_e2d(self) -> None:
         """Beside one that was never edited, the service reads the older file."""
         self.file.write_text("requiredClusterSize: CHOOSE")
-        (self.etc / "e2d.yaml").write_text(_EXPLICIT)
+        (self.etc / "e2d.yaml").write_text(_PLACED)
         result = _runner().invoke(config, ["check"])
         self.assertEqual(f"reading {self.etc}/e2d.yaml\n", result.stderr)

@@ -33,6 +33,7 @@ from e2d.support.files import owned_by_daemon
 
 if TYPE_CHECKING:
     from e2d.cli.daemon.client import DaemonClient
+    from e2d.config.needs import Needs
 
 
 @frozen
@@ -95,7 +96,10 @@ def daemon_file(where: DaemonLocation, *, has_socket_option: bool = True) -> str
 
     :param has_socket_option: whether messages may advise ``--socket``.
     :raises Unreachable: no daemon answers at the socket that was named.
+    :raises WrongUsage: as for `require_daemon_directory`.
     """
+    from e2d.config.needs import EVERYTHING
+
     candidates = socket_candidates(where)
     try:
         _path, sent = find_daemon(candidates, has_socket_option=has_socket_option)
@@ -103,8 +107,23 @@ def daemon_file(where: DaemonLocation, *, has_socket_option: bool = True) -> str
         if where.socket is not None:
             raise
         return None
-    path = target_of(understood(Status, sent)).config
-    return path if path is not None and os.path.isfile(path) else None
+    status = understood(Status, sent)
+    path = target_of(status).config
+    if path is None or not os.path.isfile(path):
+        return None
+    require_daemon_directory(status, EVERYTHING)
+    return path
+
+
+def require_daemon_directory(status: Status, needs: Needs) -> None:
+    """
+    Check that the needed paths in a daemon's file lead here to the daemon's own files.
+
+    :raises WrongUsage: one is relative, and the command runs in another directory.
+    """
+    from e2d.cli.daemon.loading import require_directory
+
+    require_directory(status.node.config, f"/proc/{status.node.pid}/cwd", needs)
 
 
 def require_address(status: Status) -> None:

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import os
 import sys
+from contextlib import suppress
 
-from e2d.cli.terminal import require_agent_command, warn_of_ignored
-from e2d.config import Loaded, read_configuration
+from e2d.advice import printable
+from e2d.cli.terminal import WrongUsage, require_agent_command, warn_of_ignored
+from e2d.config import ConfigurationError, Loaded, read_configuration
 from e2d.config.needs import EVERYTHING, Needs
 from e2d.config.original_flags import OriginalFlags
 from e2d.host.facts import host_facts, this_host
@@ -42,4 +44,29 @@ def load_quietly(path: str | None, needs: Needs) -> Loaded:
         host=this_host() if needs.addresses else host_facts("127.0.0.1"),
         original=OriginalFlags(environment=os.environ),
         needs=needs,
+    )
+
+
+def require_directory(path: str, directory: str, needs: Needs = EVERYTHING) -> None:
+    """
+    Check that a file which the user did not name means here what it does to its daemon.
+
+    :param directory: the daemon's working directory, or a link to it.
+    :raises WrongUsage: a needed path is relative, and the command runs elsewhere.
+    """
+    try:
+        keys = list(filter(needs.uses, load_quietly(path, Needs(())).relative_keys))
+    except ConfigurationError:
+        return  # the command reads the file next, and reports that
+    with suppress(OSError):
+        if not keys or os.path.samefile(directory, "."):
+            return
+    where = "the daemon's working directory, and add -c FILE"
+    with suppress(OSError):
+        where = os.path.realpath(directory, strict=True)
+    raise WrongUsage(
+        printable(
+            f"{path} has relative paths ({', '.join(keys)}), which would lead to other"
+            f" files here than for the daemon: run this command in {where}"
+        )
     )

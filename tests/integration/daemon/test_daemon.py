@@ -162,6 +162,13 @@ class FoundTests(DaemonTestCase):
         self.assertNotIn("reading", node.run(*E2D, "snapshot", "prune").err)
         self.assertIn("`e2d resume`", node.run(*E2D, "pause", "--for", "1h").out)
 
+        # A relative store is the daemon's only in the daemon's directory.
+        node.configure(snapshot={"file": "file://backups/"})
+        self.assertIn("file://backups/", node.run(*E2D, "config", "show").out)
+        done = node.run("env", f"--chdir={node.data}", *E2D, "snapshot", "save")
+        self.assertRegex(done.err, rf"\A.*snapshot.file.* in {node.root}\n\Z")
+        self.assertEqual(done.code, 2)
+
         # A second one: which of them is for a person to say.
         second = self.elsewhere(etcd, "two", XDG_RUNTIME_DIR=str(node.root))
         done = node.run(*E2D, "status")
