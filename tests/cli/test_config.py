@@ -447,6 +447,17 @@ class PackagedTests(SynchronousTestCase):
             self.assertEqual(2, result.exit_code, words)
             self.assertEqual(reads, f"reading {self.file}" in result.stderr, words)
 
+    def test_file_is_asked_for(self) -> None:
+        """A command asks for ``-c`` only if it has read no file."""
+        self.file.write_text(_PLACED)
+        for name in ("restore", "prune", "rekey"):
+            error = _runner().invoke(snapshot, [name]).stderr
+            self.assertRegex(error, "no configuration file.* -c FILE")
+        for words in (["list"], ["prune", "-c", str(self.file)]):
+            error = _runner().invoke(snapshot, words).stderr
+            self.assertIn("snapshot.file is not set", error)
+            self.assertNotIn("-c FILE", error)
+
     def test_relative_paths(self) -> None:
         """They are followed only in the service's directory, or with ``-c``."""
         self.patch(commands, "SERVICE_DATA", str(self.file.parent))

@@ -19,7 +19,7 @@ from e2d.archive.history import History, Point
 from e2d.archive.names import LEFT_MARK, SnapshotName
 from e2d.archive.refusals import Alternative, NotRestorable
 from e2d.cli.backups.options import KeyOptions, Wanted, point_lines
-from e2d.cli.config import file_or_default, load_or_refuse
+from e2d.cli.config import file_or_default, load_or_refuse, local_file
 from e2d.cli.terminal import Failed, WrongUsage, echo, print_note, run_with_reactor
 from e2d.config import needs
 from e2d.interfaces import EtcdError, SnapshotFailed, StoreError
@@ -287,10 +287,7 @@ def with_store[T](
         raise WrongUsage(f"{printable(path)} is a file: leave out --store-as-of")
     url = configuration.snapshot.file
     if url is None and path is None:
-        raise WrongUsage(
-            "snapshot.file is not set, so there is no snapshot store; give the "
-            "daemon's configuration with -c FILE"
-        )
+        raise WrongUsage("snapshot.file is not set, so there is no snapshot store")
 
     async def run(reactor: IDaemonReactor) -> T:
         from e2d.snapshots.opening import make_store, store_of_file
@@ -416,8 +413,25 @@ def configuration_or_default(
         store is needed, so the default configuration is skipped if it is unusable.
     """
     try:
-        return load_or_refuse(file_or_default(path), needed).configuration
+        found = file_or_default(path)
+        configuration = load_or_refuse(found, needed).configuration
     except WrongUsage:
         if path is not None or not os.path.isfile(version or ""):
             raise
         return load_or_refuse(None, needed).configuration
+    require_file(found, configuration, version)
+    return configuration
+
+
+def require_file(
+    path: str | None, configuration: Configuration, version: str | None = None
+) -> None:
+    """
+    End a command that has no snapshot store because it has read no configuration file.
+
+    :param path: the file that was given or found.
+    :param version: the backup that the command will read. A local file needs no store.
+    """
+    has_backups = configuration.snapshot.file or os.path.isfile(version or "")
+    if not (has_backups or path or local_file()):
+        raise WrongUsage("no configuration file was given: this command needs -c FILE")

@@ -16,7 +16,7 @@ from e2d.archive.errors import ArchiveError
 from e2d.cli.backups import access
 from e2d.cli.backups.options import local_time, store_as_of_option
 from e2d.cli.backups.output import progress_bar
-from e2d.cli.config import json_option
+from e2d.cli.config import file_or_default, json_option, load_or_refuse
 from e2d.cli.options import config_option
 from e2d.cli.terminal import Failed, WrongUsage, echo, print_result, run_with_reactor
 from e2d.config import needs
@@ -82,7 +82,7 @@ def copy(
     snapshot.copy.retention; any other copy deletes nothing. With --from or
     --store-as-of, the target is read as well, and its damaged objects are replaced.
     """
-    configuration = access.configuration_or_default(config, needs.COPY)
+    configuration = load_or_refuse(file_or_default(config), needs.COPY).configuration
     snapshot = configuration.snapshot
     # The commands that e2d prints have a configured URL with its query masked.
     urls = filter(None, (snapshot.file, snapshot.copy.file))

@@ -11,6 +11,7 @@ from attrs import evolve
 from e2d.archive.catalogue import Catalogue
 from e2d.archive.cluster_choice import Histories
 from e2d.cli.backups.access import (
+    require_file,
     with_store,
 )
 from e2d.cli.backups.options import (
@@ -54,6 +55,7 @@ def prune(config: str | None, *, yes: bool, as_json: bool) -> None:
     written to the store, all their snapshots are kept.
     """
     configuration = load_or_refuse(config, needs.PRUNE).configuration
+    require_file(config, configuration)
 
     async def clear(pool: SnapshotThreads, store: ISnapshotStore) -> Pruning:
         from e2d.cli.backups.agent import recognize_if_up

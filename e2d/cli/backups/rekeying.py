@@ -13,6 +13,7 @@ from attrs import evolve
 from e2d.cli.backups.access import (
     describe_error,
     make_fetcher,
+    require_file,
     require_working_memory,
     with_store,
 )
@@ -56,6 +57,7 @@ def rekey(config: str | None, *, yes: bool, as_json: bool, opening: KeyOptions) 
     still need the old keys.
     """
     configuration = load_or_refuse(config, needs.REKEY).configuration
+    require_file(config, configuration)
     weaknesses: set[Weakness] = set()
     if not (
         configuration.snapshot.encryption or configuration.snapshot.signing_key_file

@@ -16,6 +16,7 @@ from e2d.archive.errors import ArchiveError
 from e2d.archive.refusals import Alternative
 from e2d.cli.backups.access import (
     command_for,
+    require_file,
     why_outdated,
     with_backup,
 )
@@ -114,6 +115,7 @@ def restore(
             "--cluster-reset needs --to-dir and the caCert of k3s or RKE2, and takes no"
             " --member, --initial-cluster or --attempt"
         )
+    require_file(config, loaded.configuration, version)
     common = [*key_arguments(opening), "-c", config or loaded.source]
 
     async def make(

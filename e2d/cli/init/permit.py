@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from e2d.advice import Advice, Command, joined
 from e2d.archive.names import PERMIT
-from e2d.cli.backups.access import with_store
+from e2d.cli.backups.access import require_file, with_store
 from e2d.cli.config import file_or_default, load_or_refuse
 from e2d.cli.daemon.access import DaemonLocation, daemon_file
 from e2d.cli.terminal import (
@@ -46,6 +46,7 @@ def permit_new_cluster(
     """
     path = file_or_default(where.config or daemon_file(where))
     configuration = load_or_refuse(path, needs.COPY).configuration
+    require_file(path, configuration)
     if configuration.is_agent:
         raise NotForAgent("recover --new-cluster", path or "the configuration")
     if read_identity(f"{configuration.data_dir}/e2d") is not None:
