@@ -195,8 +195,12 @@ def confirm(reason: str, question: str) -> None:
 
 
 def warn_of_ignored(errors: Sequence[object]) -> None:
-    """Say in a line that the configuration has errors which a command can ignore."""
-    if errors:
+    """
+    Say in a line that the configuration has errors which a command can ignore.
+
+    A command that reads the file again does not repeat the same line.
+    """
+    if errors and _is_new(str(errors[0])):
         more = f" (and {len(errors) - 1} more)" if len(errors) > 1 else ""
         advice = Advice(
             "this command continues, but e2d would not start with this configuration:"
@@ -204,6 +208,17 @@ def warn_of_ignored(errors: Sequence[object]) -> None:
             Command("e2d config check"),
         )
         echo(f"warning: {errors[0]}{more}; " + advice, err=True)
+
+
+def _is_new(warning: str) -> bool:
+    """Note a warning, and say whether the running command has not printed it yet."""
+    context = click.get_current_context(silent=True)
+    printed = (
+        context.meta.setdefault(f"{__name__}.printed", set()) if context else set()
+    )
+    is_new = warning not in printed
+    printed.add(warning)
+    return is_new
 
 
 def require_terminal(reason: str) -> None:

@@ -6,6 +6,7 @@ import os
 import signal
 import tempfile
 import time
+from pathlib import Path
 
 from click.testing import CliRunner, Result
 
@@ -44,6 +45,18 @@ class WaitTests(SynchronousTestCase):
         result = self.wait("1m")
         self.assertNotEqual(result.exit_code, 0)
         self.assertIn("not running", result.output)
+
+    def test_warns_once(self) -> None:
+        """The file is read for each attempt, but its error is printed once."""
+        pauses = iter([lambda: None, lambda: signal.raise_signal(signal.SIGINT)])
+        self.patch(time, "sleep", lambda _: next(pauses)())
+        file = Path(self.mktemp())
+        file.write_text(
+            "apiVersion: e2d.crit.sh/v1beta1\n"
+            f"api: {{socket: {self.directory}/e2d.sock}}\nsnapshot: {{file: /x}}"
+        )
+        result = CliRunner().invoke(program, ["wait", "--for=serving", "-c", str(file)])
+        self.assertEqual(result.output.count("warning:"), 1, result.output)
 
     def test_no_alarm_left(self) -> None:
         """A wait that ends early stops its timer, which would kill the process."""
