@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import sys
+
 from attrs import evolve
 from click.testing import CliRunner
 
@@ -9,6 +11,7 @@ from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.advice import Advice, Command
 from e2d.cli.backups import recover
 from e2d.cli.daemon import access
 from e2d.cli.daemon.client import DaemonClient
@@ -133,6 +136,16 @@ class RequestTests(SynchronousTestCase):
         """A recovery is not ordered if its preview refuses it."""
         self.previews["recover/preview"]["refusal"] = "the cluster has quorum"
         self.assertEqual(self.requests("recover --yes"), [])
+
+    def test_unnamed_voters(self) -> None:
+        """The refusal ends with the typed command and ``--gone``, after a caution."""
+        refusal = Advice("add ", Command("", "--gone", "n2,n3"))
+        self.previews["recover/preview"]["refusal"] = refusal
+        words = ["recover", "--keep", "n1", "--socket", "e2d.sock"]
+        self.patch(sys, "argv", ["e2d", *words])
+        *_, caution, last = CliRunner().invoke(program, words).stderr.splitlines()
+        self.assertIn("never run again", caution)
+        self.assertEqual(last, "  e2d recover --keep n1 --socket e2d.sock --gone n2,n3")
 
     def test_restart(self) -> None:
         """A restart comes after a snapshot, and only ``--rolling`` affects others."""

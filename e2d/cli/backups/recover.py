@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 import click
 from attrs import frozen
 
-from e2d.advice import ELSEWHERE, Advice, Command, filled, joined
+from e2d.advice import ELSEWHERE, Advice, Command, Place, commands_of, filled, joined
 from e2d.cli.daemon.access import DaemonLocation, ask_daemon, daemon_options
 from e2d.cli.daemon.answers import RecoveryAnswer
 from e2d.cli.daemon.following import (
@@ -30,6 +30,7 @@ from e2d.cli.terminal import (
     confirm_with_reactor,
     echo,
     print_json,
+    print_next,
     require_terminal,
 )
 from e2d.model import Alarm
@@ -61,6 +62,20 @@ _ADVICE = Advice(
 )
 
 
+class _Refused(Failed):
+    """A preview's refusal. If it advises ``--gone``, the whole command follows it."""
+
+    def show(self, _file: object = None) -> None:
+        super().show()
+        typed = Command("e2d", *sys.argv[1:], where=Place.AS_TYPED)
+        for advised in commands_of(self.message):
+            if advised.argv[0] == "--gone":
+                print_next(
+                    "go on, and only if those machines will never run again",
+                    typed.with_options(*advised.argv).line,
+                )
+
+
 @frozen(kw_only=True)
 class RecoveryOptions:
     """The options of the commands that restore."""
@@ -88,7 +103,7 @@ class RecoveryOptions:
         for line in preview.preview:
             echo(line, err=not self.dry_run)
         if preview.refusal is not None:
-            raise Failed(preview.refusal)
+            raise _Refused(preview.refusal)
         if not (self.dry_run or self.yes):
             require_terminal("this command cannot be undone")
             confirm_with_reactor("Go on?")
