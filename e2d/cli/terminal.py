@@ -165,11 +165,12 @@ def require_agent_command(config: str) -> None:
 class NotUnderstood(click.ClickException):
     """The daemon's answer has another form than this version knows."""
 
-    def __init__(self) -> None:
-        super().__init__(
-            "the daemon's answer is not understood: the daemon may be another version"
-            " of e2d; use the e2d command of that version"
-        )
+    def __init__(
+        self,
+        message: str = "the daemon's answer is not understood: the daemon may be"
+        " another version of e2d; use the e2d command of that version",
+    ) -> None:
+        super().__init__(message)
 
 
 def understood[T](kind: type[T], answer: object) -> T:

@@ -129,6 +129,11 @@ def _parse_body(code: int, body: bytes) -> Document:
     try:
         document = _with_commands(json.loads(body))
     except (ValueError, RecursionError):
+        if code == HTTPStatus.INTERNAL_SERVER_ERROR:  # Twisted's page for an exception
+            raise NotUnderstood(
+                "the daemon failed to answer because of a bug: report it with the"
+                " traceback in e2d's log"
+            ) from None
         raise NotUnderstood from None
     if code == HTTPStatus.OK:
         return document

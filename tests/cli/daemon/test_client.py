@@ -51,6 +51,13 @@ class SavingTests(SynchronousTestCase):
         error = self.failureResultOf(self.saving, click.ClickException)
         self.assertIn("older", str(error.value))
 
+    def test_defect(self) -> None:
+        """A daemon that fails is not taken for another version: its log says why."""
+        self.protocol.dataReceived(b"HTTP/1.0 500 Internal Server Error\r\n\r\n<html>")
+        self.protocol.connectionLost(None)
+        error = self.failureResultOf(self.saving, click.ClickException)
+        self.assertRegex(str(error.value), "daemon failed.* log")
+
     def test_without_pruning(self) -> None:
         """The request says that the snapshot must not displace older ones."""
         daemon = DaemonClient("/run/e2d.sock", self.clock)
