@@ -59,16 +59,17 @@ def log_files_deleted(scene) -> None:
 
 
 def data_disk_full(scene) -> None:
-    """Another program fills the data disk, and etcd starts again."""
+    """Another program fills the data disk, and a write does not fit any more."""
     node = scene.one()
     node.data.mkdir(mode=0o700)
     serve(node, with_mounts(f"mount -t tmpfs -o size=400m,mode=700 none {node.data}"))
-    # etcd would go on with the segment that it has allocated in advance.
+    # etcd would go on with the space that it has allocated in advance.
     spare = f"mv {node.data}/member/wal/*.tmp {node.data}"
-    # At its start, it frees the rest of the current segment and allocates it again.
-    rest = f"fallocate --punch-hole -o 1M -l 63M {node.data}/member/wal/*.wal"
+    rest = f"fallocate --punch-hole -o 32K -l 64M {node.data}/member/wal/*.wal"
     in_mounts(node, f"{spare}; {rest}; ! cat /dev/zero >{node.data}/filler")
-    node.kill_etcd()
+    # Without a torn write, etcd would shorten the segment, and serve again. It repairs
+    # such a write only after copying the segment, so each start fails for lack of room.
+    assert node.etcdctl("put", "large", "x" * 100_000).code != 0
 
 
 def data_without_permission(scene) -> None:
