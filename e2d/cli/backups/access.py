@@ -19,7 +19,8 @@ from e2d.archive.history import History, Point
 from e2d.archive.names import LEFT_MARK, SnapshotName
 from e2d.archive.refusals import Alternative, NotRestorable
 from e2d.cli.backups.options import KeyOptions, Wanted, point_lines
-from e2d.cli.config import file_or_default, load_or_refuse, local_file
+from e2d.cli.config import file_or_default, load_or_refuse
+from e2d.cli.daemon.files import local_file
 from e2d.cli.terminal import Failed, WrongUsage, echo, print_note, run_with_reactor
 from e2d.config import needs
 from e2d.interfaces import EtcdError, SnapshotFailed, StoreError
