@@ -458,7 +458,7 @@ class CommandTests(TestCase):
         second.startService()
         self.addCleanup(second.stopService)
         self.assertEqual(
-            second.warnings,
+            tuple(map(str, second.warnings)),
             (
                 f"api.addr 127.0.0.1:{port}: in use already, perhaps by another e2d;"
                 " set api.addr to a free address of this host; trying again every 5 s",

@@ -101,16 +101,20 @@ class PlaceTests(BrokenTestCase):
     def test_api_port_in_use(self, etcd: EtcdLine) -> None:
         """Etcd serves, status works and names the port, and HTTP comes later."""
         node = self.daemon(etcd)
+
+        def printed() -> str:
+            return " ".join(node.e2d("status").out.split())
+
         with socket.create_server(("127.0.0.1", node.api)):
             node.start()
             until("etcd serves", lambda: _serves(node))
             until("status works", lambda: node.e2d("status").code == 0)
             warning = f"api.addr 127.0.0.1:{node.api}: in use already"
-            self.assertIn(warning, node.e2d("status", "--full").out)
+            self.assertIn(warning, printed())
             self.assertEqual(node.log().count(warning), 1)
         node.wait_ready()
         self.assertEqual(node.get("/healthz")[0], 200)
-        self.assertNotIn(warning, node.e2d("status", "--full").out)
+        self.assertNotIn(warning, printed())
 
     def test_socket_path_too_long(self, etcd: EtcdLine) -> None:
         """One that was configured and cannot be is an error, with the limit."""
