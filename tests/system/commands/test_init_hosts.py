@@ -59,7 +59,7 @@ class HostsTests(SynchronousTestCase):
 
     def follow(self, said, first, *others):
         """Paste the commands that need no systemd."""
-        start, status, client, expiry = re.findall(
+        expiry, start, status, client = re.findall(
             r"(?m)^ {5}(e2d .*|.*etcdctl .*)", said
         )
         for run in others:
