@@ -113,7 +113,7 @@ MUTANTS = {
         [
             (
                 "etcd.repair",
-                "self._set_activity(step.reason)",
+                "self._set_activity(step.reason, step.remedy)",
                 'await self._client.delete(b"m", b"n")',
             )
         ],
