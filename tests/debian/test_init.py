@@ -64,7 +64,7 @@ class InitTests(DebianTestCase):
         first.sh("\n".join([*steps.restart, f"cp -r /etc/e2d {work}/changed"]))
         for host in others:
             host.sh(f"cp -r {work}/changed/. /etc/e2d; {steps.start}")
-        first.wait(f"{steps.check} | grep '3 of 3 voters up'")
+        first.wait(f"{steps.check} | paste -sd' ' | grep '3 of 3 voters up'")
         written = first.sh("systemctl stop writer; cat /root/written").split()
         for host in hosts:
             host.wait_serving()

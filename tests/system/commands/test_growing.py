@@ -122,12 +122,12 @@ class GrowingTests(SynchronousTestCase):
             for number in (2, 3):
                 self.copy_to(number)
                 self.sh(steps.start, number)
-            until(
-                "all have joined",
-                lambda: "3 of 3 voters up" in self.shells[1](steps.check).stdout,
-                RESEATING,
-                1.0,
-            )
+
+            def have_joined():
+                words = self.shells[1](steps.check).stdout.split()
+                return "3 of 3 voters up" in " ".join(words)
+
+            until("all have joined", have_joined, RESEATING, 1.0)
         for number in (2, 3):
             self.sh(SERVING, number)
             found = self.sh("e2d etcdctl get --prefix steady/ --keys-only", number)
