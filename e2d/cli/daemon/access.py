@@ -33,6 +33,7 @@ from e2d.support.files import owned_by_daemon
 
 if TYPE_CHECKING:
     from e2d.cli.daemon.client import DaemonClient
+    from e2d.config.loading import Loaded
     from e2d.config.needs import Needs
 
 
@@ -219,14 +220,10 @@ def _default_candidates(data_dir: str) -> list[SocketCandidate]:
 
 def _read_locations(config: str | None) -> tuple[str, str | None]:
     """Read the absolute path of the data directory, and ``api.socket``."""
-    from e2d.cli.daemon.loading import load
-    from e2d.config.needs import DAEMON
     from e2d.config.problems import ConfigurationError
 
     try:
-        # The default file may belong to another program.
-        strict = config is None and not _default_file_has_daemon()
-        loaded = load(config, evolve(DAEMON, strict=strict))
+        loaded = _load_to_find_daemon(config)
     except ConfigurationError as error:
         first = error.problems[0]
         more = len(error.problems) - 1
@@ -243,6 +240,23 @@ def _read_locations(config: str | None) -> tuple[str, str | None]:
         raise WrongUsage(Advice(first, others, f"; {hint}")) from None
     configuration = loaded.configuration
     return os.path.abspath(configuration.data_dir), configuration.api.socket
+
+
+def _load_to_find_daemon(config: str | None) -> Loaded:
+    """
+    Load a configuration for the daemon's location. The default file may belong to
+    another program, so any error in it counts, unless it leads to a socket.
+    """
+    from e2d.cli.daemon.loading import load
+    from e2d.config.needs import DAEMON
+    from e2d.config.problems import ConfigurationError
+
+    try:
+        return load(config, evolve(DAEMON, strict=config is None))
+    except ConfigurationError:
+        if config is not None or not _default_file_has_daemon():
+            raise
+    return load(None, DAEMON)
 
 
 def _default_file_has_daemon() -> bool:
