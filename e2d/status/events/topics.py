@@ -140,9 +140,8 @@ def _name(cluster: ClusterSummary, member_id: MemberID) -> str:
 def _member_event(
     now: Summary, kind: EventKind, cluster: ClusterSummary, member: MemberID, words: str
 ) -> Event:
-    name = _name(cluster, member)
-    details = {"member": name, "member_id": format_id(member)}
-    return _event(now, kind, f"{name} {words}", problem=False, **details)
+    text = f"{_name(cluster, member)} {words}"
+    return _event(now, kind, text, problem=False, **_member_details(cluster, member))
 
 
 def _down_event(now: Summary, cluster: ClusterSummary, member: MemberID) -> Event:
@@ -151,8 +150,12 @@ def _down_event(now: Summary, cluster: ClusterSummary, member: MemberID) -> Even
     for one in now.findings:
         if one.has_code(Code.NODE_DOWN) and one.degrades and name in one.nodes:
             text = _because(silent, one.root.text) if one.cause else one.text
-    details = {"member": name, "member_id": format_id(member)}
+    details = _member_details(cluster, member)
     return _event(now, EventKind.MEMBER_DOWN, text, problem=True, **details)
+
+
+def _member_details(cluster: ClusterSummary, member: MemberID) -> dict[str, str]:
+    return {"member": _name(cluster, member), "member_id": format_id(member)}
 
 
 def _endpoints(before: Summary | None, now: Summary) -> Change | None:
