@@ -180,7 +180,7 @@ class NoStore(Enum):
     NOT_CONFIGURED = auto()
     """The node has no ``snapshot.file``."""
     FAILING = auto()
-    """It cannot write the heartbeat, without which the cluster would look lost."""
+    """The node cannot write the heartbeat, without which the cluster looks lost."""
     OUTVOTED = auto()
     """More voters have another store than have this node's."""
     GIVES_WAY = auto()

@@ -48,7 +48,7 @@ DRILLS_SKIPPED = "restore drills are skipped"
 """Version 1.6 recognizes the warnings about drills by these first words."""
 
 KEY_SAYS = "the key {} says "
-"""It recognizes a quotation from one of e2d's keys in etcd by the words before it."""
+"""Version 1.6 recognizes a quotation from one of e2d's keys in etcd by these words."""
 
 _LAST_SECOND = 253402300799
 """The Unix time of the end of the year 9999, the last that Python can represent."""
@@ -96,7 +96,7 @@ class NodeWarning:
 
     @property
     def is_about_disk(self) -> bool:
-        """Whether it warns of its node's full disk. Gossip says that only in words."""
+        """Whether the warning is of a full disk. Gossip says that only in words."""
         return self.code == Code.NEARLY_FULL.value and self.text.startswith(DISK_OF)
 
     @property

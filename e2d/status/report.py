@@ -277,7 +277,7 @@ class SnapshotReport(LossCost):
     :param last_seconds: how long the last snapshot took.
     :param prune_problem: why old snapshots were not removed; None also if the store is
         set up to keep them all.
-    :param encrypted: whether the cluster's newest snapshot is; None if not known.
+    :param encrypted: whether the newest snapshot is encrypted; None if not known.
     :param blind: whether snapshots are encrypted with a key that this node doesn't
         have.
     :param changes: the state of the change log; None if it is switched off.

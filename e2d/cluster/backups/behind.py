@@ -130,11 +130,12 @@ def held_back(situation: Situation) -> Wait | Halt | None:
         reason="this member's data is older than the backups, so etcd starts once a"
         " voter with newer data is reachable by gossip",
         # Every follower that restarts during writes waits so for a moment.
-        remedy=remedy if _has_listened(situation) else None,
+        remedy=remedy if _has_run_long_enough(situation) else None,
     )
 
 
-def _has_listened(situation: Situation) -> bool:
+def _has_run_long_enough(situation: Situation) -> bool:
+    """Like `Situation.has_listened`, but from e2d's start: gossip may not work."""
     observation = situation.observation
     return observation.now - observation.started >= situation.policy.listen_patience
 
@@ -182,7 +183,7 @@ def _serves_unheard(situation: Situation, stored: StoredCluster) -> bool:
 
     Their heartbeat goes on if only gossip is broken. Go e2d reports nothing.
     """
-    if not _has_listened(situation):
+    if not _has_run_long_enough(situation):
         return False
     undecodable = undecodable_members(situation.observation)
     return stored.alive_after is not None or bool(undecodable)

@@ -44,12 +44,12 @@ class Finding:
 
     @property
     def traits(self) -> Traits:
-        """The row of its code."""
+        """The row of the finding's code."""
         return traits_of(self.code)
 
     @property
     def root(self) -> Finding:
-        """Its deepest cause, or itself."""
+        """The finding's deepest cause, or the finding itself if it has none."""
         return self.cause.root if self.cause else self
 
     @property
@@ -66,7 +66,7 @@ class Finding:
 
     @property
     def advice(self) -> str | None:
-        """The remedy of its cause, or else its own."""
+        """The remedy of the finding's cause, or else the finding's own."""
         return self.remedy or (self.cause.advice if self.cause else None)
 
     @property
@@ -77,7 +77,7 @@ class Finding:
 
     @property
     def is_remote_setting(self) -> bool:
-        """Whether it is about other nodes' settings, which only the page shows."""
+        """Whether the finding is of other nodes' settings, which only the page has."""
         return self.is_relayed and not self.traits.is_relayed
 
     @property
