@@ -10,8 +10,9 @@ from __future__ import annotations
 import click
 
 from e2d.cli.backups.copying import copy
+from e2d.cli.backups.listing.snapshots import list_snapshots
 from e2d.cli.backups.pruning import prune
-from e2d.cli.backups.reading import fetch, list_snapshots, show, verify
+from e2d.cli.backups.reading import fetch, show, verify
 from e2d.cli.backups.rekeying import rekey
 from e2d.cli.backups.restore_command import restore
 from e2d.cli.backups.saving import save

@@ -2,24 +2,19 @@
 
 from __future__ import annotations
 
-import json
 import sys
-from collections.abc import AsyncIterable, Callable, Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
 import click
 from attrs import asdict
 
-from e2d.archive.catalogue import Catalogue, StoredSnapshot
-from e2d.archive.change_log import LogName
 from e2d.archive.names import SnapshotName
-from e2d.cli.terminal import print_lines
-from e2d.cli.text import Line, Tone
+from e2d.cli.text import Line
 from e2d.model import format_id
-from e2d.snapshots.reading.contents import LogRuns, RevisionOf
 from e2d.status.json_form import Document
-from e2d.status.text import format_count, format_size, format_time, printable
+from e2d.status.text import format_size, printable
 
 if TYPE_CHECKING:
     from e2d.snapshots.reading.choosing import Backup
@@ -37,122 +32,6 @@ def snapshot_document(name: SnapshotName, stored_bytes: int) -> Document:
         "taken_at": name.taken_at.isoformat(),
         "stored_bytes": stored_bytes,
     }
-
-
-async def print_catalogues(
-    pages: AsyncIterable[Catalogue], revision_of: RevisionOf, *, original: bool
-) -> None:
-    """
-    List all backups as they arrive, with a heading for each cluster.
-
-    :param original: whether there is a snapshot of the original e2d.
-    """
-    folder = None
-    first_unknown = ""
-    unfinished = 0
-    unknown = 0
-    last_missing = ""
-    missing = 0
-    unread = 0
-    runs = LogRuns()
-    async for catalogue in pages:
-        runs.add(catalogue)
-        lines = []
-        for snapshot in catalogue.snapshots:
-            if snapshot.name.folder != folder:
-                folder = snapshot.name.folder
-                lines.append(Line(f"cluster {folder}"))
-            lines.append(Line(_snapshot_row(snapshot)))
-        unread += sum(snapshot.is_damaged is None for snapshot in catalogue.snapshots)
-        print_lines(lines)
-        first_unknown = first_unknown or next(iter(catalogue.unknown), "")
-        unfinished += len(catalogue.unfinished)
-        unknown += len(catalogue.unknown)
-        missing += len(catalogue.missing)
-        if catalogue.missing:
-            last_missing = catalogue.missing[-1].version
-    lines = [
-        Line(_run_row(base, run)) async for base, run in runs.restorable(revision_of)
-    ]
-    if original:
-        lines.append(Line("original  the snapshot that Go e2d wrote"))
-    elif folder is None:
-        lines.append(Line("there are no snapshots"))
-    lost = f"such as {last_missing}"
-    foreign = f"such as {printable(first_unknown)}"
-    remarks = (
-        (unfinished, "snapshot", "incomplete: still being written, or interrupted"),
-        (missing, "snapshot", f"missing, {lost}: only the manifest (.json) is left"),
-        (unread, "snapshot", "not compared with a manifest: unreadable, or too many"),
-        (unknown, "object", f"that e2d did not write, {foreign}"),
-    )
-    lines += [
-        Line(f"{format_count(count, noun)} {remark}", Tone.CAUTION)
-        for count, noun, remark in remarks
-        if count
-    ]
-    print_lines(lines)
-
-
-async def print_catalogues_as_json(
-    pages: AsyncIterable[Catalogue], revision_of: RevisionOf, *, original: bool
-) -> None:
-    """
-    List all backups as one JSON document, printing each page as it arrives.
-
-    :param revision_of: reads the revision of a snapshot.
-    :param original: whether the store has a snapshot of Go e2d.
-    """
-    opening = '{"snapshots": ['
-    before = opening
-    runs = LogRuns()
-    async for catalogue in pages:
-        runs.add(catalogue)
-        documents = [
-            snapshot_document(snapshot.name, snapshot.stored_bytes)
-            | {
-                "revision": snapshot.revision or snapshot.name.revision,
-                "damaged": snapshot.is_damaged,
-            }
-            for snapshot in catalogue.snapshots
-        ]
-        if documents:
-            items = json.dumps(documents).removeprefix("[").removesuffix("]")
-            click.echo(before + items, nl=False)
-            before = ", "
-    spans = [
-        _run_document(base, run) async for base, run in runs.restorable(revision_of)
-    ]
-    changes = f', "changes": {json.dumps(spans)}' if spans else ""
-    end = f'], "original": {json.dumps(original)}{changes}}}'
-    click.echo(opening + end if before == opening else end)
-
-
-def _run_row(base: SnapshotName, run: LogName) -> str:
-    return (
-        f"change log of generation {run.folder.generation}: every revision from"
-        f" {base.revision} ({format_time(base.taken_at)}) to {run.last}"
-        f" ({format_time(run.ended_at)})"
-    )
-
-
-def _run_document(base: SnapshotName, run: LogName) -> Document:
-    return {
-        "generation": run.folder.generation,
-        "cluster_id": format_id(run.folder.cluster_id),
-        "first_revision": base.revision,
-        "first_at": base.taken_at.isoformat(),
-        "last_revision": run.last,
-        "last_at": run.ended_at.isoformat(),
-    }
-
-
-def _snapshot_row(item: StoredSnapshot) -> str:
-    name = item.name
-    taken = format_time(name.taken_at)
-    size = format_size(item.stored_bytes)
-    row = f"{name.version}  {taken}  revision {item.revision or name.revision}  {size}"
-    return f"{row}  DAMAGED: does not match its manifest" if item.is_damaged else row
 
 
 def manifest_document(backup: Backup) -> Document:

@@ -1,26 +1,20 @@
-"""``e2d snapshot list``, ``show``, ``verify`` and ``fetch``, which read backups."""
+"""``e2d snapshot show``, ``verify`` and ``fetch``, which read backups."""
 
 from __future__ import annotations
 
 import os
-from collections.abc import AsyncIterator
 from functools import partial
 from typing import TYPE_CHECKING
 
 import click
 from attrs import evolve
 
-from e2d.advice import Command
-from e2d.archive.catalogue import Catalogue
 from e2d.archive.errors import KeyMissing
 from e2d.cli.backups.access import (
     SNAPSHOT_ALONE,
     configuration_or_default,
-    note_ways_back,
     require_working_memory,
-    warn_of_missing,
     with_backup,
-    with_store,
 )
 from e2d.cli.backups.options import (
     KeyOptions,
@@ -34,8 +28,6 @@ from e2d.cli.backups.options import (
 from e2d.cli.backups.output import (
     manifest_document,
     manifest_lines,
-    print_catalogues,
-    print_catalogues_as_json,
     progress_bar,
 )
 from e2d.cli.config import json_option
@@ -43,14 +35,11 @@ from e2d.cli.options import path_option
 from e2d.cli.terminal import (
     print_json,
     print_lines,
-    print_next,
     print_result,
 )
 from e2d.config import needs
-from e2d.interfaces import ISnapshotStore, StoreError
-from e2d.snapshots.reading.backup_store import BackupStore
+from e2d.interfaces import StoreError
 from e2d.snapshots.reading.choosing import Backup
-from e2d.snapshots.reading.contents import compared_catalogues
 from e2d.snapshots.reading.drill_marks import read_marks
 from e2d.snapshots.reading.encryption_keys import load_keys
 from e2d.snapshots.restoring.fetching import SnapshotFetcher
@@ -64,39 +53,6 @@ if TYPE_CHECKING:
     from e2d.support.machine.threads import SnapshotThreads
 
 _NOT_DRILLED = "; your etcd's certificates, passwords and quota were not tested"
-
-
-@click.command("list")
-@store_config_option
-@json_option
-@store_as_of_option
-def list_snapshots(
-    config: str | None, *, as_json: bool, store_as_of: Period | None
-) -> None:
-    """List the snapshots in the store, the newest last."""
-
-    async def look(pool: SnapshotThreads, store: ISnapshotStore) -> None:
-        only_page: Catalogue | None = None  # several may not fit in memory
-
-        async def pages() -> AsyncIterator[Catalogue]:
-            nonlocal only_page
-            is_first = True
-            async for page in compared_catalogues(store):
-                only_page = page if is_first else None
-                is_first = False
-                yield page
-
-        original = await store.original() is not None
-        show = print_catalogues_as_json if as_json else print_catalogues
-        await show(pages(), BackupStore(store).revision_of, original=original)
-        if await warn_of_missing(store, only_page, store_as_of):
-            await note_ways_back(configuration, pool, store)
-        elif not (as_json or store_as_of):
-            drill = Command("e2d snapshot verify --drill")
-            print_next("test that the newest backup can be restored", drill)
-
-    configuration = configuration_or_default(config, needs.LIST)
-    with_store(configuration, look, as_of=store_as_of)
 
 
 @click.command()

@@ -10,7 +10,8 @@ from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.archive.catalogue import Catalogue, catalogue_of
-from e2d.cli.backups.output import print_catalogues, progress_bar
+from e2d.cli.backups.listing.snapshots import print_catalogues
+from e2d.cli.backups.output import progress_bar
 
 NAME = (
     "792c0ee8fc582fb3/000001-25f6c1bb425d5ef8"

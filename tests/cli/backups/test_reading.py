@@ -12,6 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.archive.manifest import decode_manifest, encode_manifest
 from e2d.cli.backups import reading
+from e2d.cli.backups.listing import snapshots
 from e2d.interfaces import StoreError
 from e2d.snapshots.reading import contents
 from e2d.snapshots.stores.s3.versions import BucketVersions
@@ -57,13 +58,18 @@ class ListTests(SynchronousTestCase):
         self.store = Bucket(content=log.store.content)
         pool = SimpleNamespace(run=at_once, reactor=log.saving.clock)
         self.patch(
-            reading, "with_store", lambda _, work, **__: result(work(pool, self.store))
+            snapshots,
+            "with_store",
+            lambda _, work, **__: result(work(pool, self.store)),
         )
 
     def listed(self, *options):
         """All that the command prints."""
         done = CliRunner().invoke(
-            reading.list_snapshots, ["-c", "-", *options], "{}", catch_exceptions=False
+            snapshots.list_snapshots,
+            ["-c", "-", *options],
+            "{}",
+            catch_exceptions=False,
         )
         self.assertEqual(done.exit_code, 0, done.output)
         return done.output
@@ -91,7 +97,7 @@ class ListTests(SynchronousTestCase):
             typed = ["--store-as-of", period]
             offer = re.search("`e2d snapshot fetch (.*)`", self.listed(*typed))[1]
             given = reading.fetch.make_context("", shlex.split(offer)).params
-            meant = reading.list_snapshots.make_context("", typed).params
+            meant = snapshots.list_snapshots.make_context("", typed).params
             self.assertEqual(given["store_as_of"], meant["store_as_of"])
 
     def test_overwritten(self) -> None:
