@@ -14,6 +14,7 @@ from e2d.archive.names import (
     FOUNDING_CLAIM,
     LEFT_MARK,
     MANIFEST_SUFFIX,
+    MARK_SUFFIX,
     PERMIT,
     RESTORE_CLAIM,
     SNAPSHOT_SUFFIX,
@@ -39,12 +40,14 @@ class StoredSnapshot:
         revision in the name may be lower.
     :param is_damaged: whether the manifest is invalid, or states another size; None if
         the manifest was not read.
+    :param is_marked: whether a mark is listed: a person has saved or kept the snapshot.
     """
 
     name: SnapshotName
     stored_bytes: int
     revision: int | None = None
     is_damaged: bool | None = None
+    is_marked: bool = False
 
 
 @frozen(kw_only=True)
@@ -173,7 +176,11 @@ def catalogue_of(objects: Iterable[tuple[str, int]]) -> Catalogue:
         elif text == name.manifest:
             missing.append(name)
         elif name.manifest in sizes:
-            snapshots.append(StoredSnapshot(name=name, stored_bytes=sizes[text]))
+            snapshots.append(
+                StoredSnapshot(
+                    name=name, stored_bytes=sizes[text], is_marked=name.mark in sizes
+                )
+            )
         else:
             unfinished.append(name)
     claims = (RESTORE_CLAIM.fullmatch(path) for path in sizes)
@@ -194,8 +201,8 @@ def _is_metadata(text: str, sizes: Mapping[str, int]) -> bool:
     Whether the object named ``text`` is only bookkeeping, which the catalogue omits.
 
     That is a claim, a note of prunes or drills, a reading of the store's clock, the
-    mark of a store that was left, the permit for a new cluster, or the manifest of a
-    listed snapshot.
+    mark of a store that was left, the permit for a new cluster, a snapshot's mark, or
+    the manifest of a listed snapshot.
 
     :param sizes: the sizes of the store's objects, by name.
     """
@@ -203,7 +210,7 @@ def _is_metadata(text: str, sizes: Mapping[str, int]) -> bool:
         return True
     if text in {LEFT_MARK, PERMIT}:
         return True
-    if text.endswith(("/pruned.json", "/verified.json", f"/{CLOCK_NAME}")):
+    if text.endswith(("/pruned.json", "/verified.json", MARK_SUFFIX, f"/{CLOCK_NAME}")):
         return True
     data = text.removesuffix(MANIFEST_SUFFIX) + SNAPSHOT_SUFFIX
     return text.endswith(MANIFEST_SUFFIX) and data in sizes

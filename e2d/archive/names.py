@@ -5,6 +5,7 @@ The names of a backup's objects in the store.
 
     <lineage>/<generation>-<cluster id>/<revision>-<UTC time>-<version>.snap
     <lineage>/<generation>-<cluster id>/<revision>-<UTC time>-<version>.json
+    <lineage>/<generation>-<cluster id>/<revision>-<UTC time>-<version>.bookmark
 
 Names sort like the backups themselves: by generation, then by revision. The time is
 only for people. The version is random, so that two writers never write the same object.
@@ -18,6 +19,7 @@ from collections.abc import Sequence
 
 from e2d.model.store import (
     MANIFEST_SUFFIX,
+    MARK_SUFFIX,
     SNAPSHOT_SUFFIX,
     TIME_FORMAT,
     ClusterFolder,
@@ -30,6 +32,7 @@ __all__ = [
     "FOUNDING_CLAIM",
     "LEFT_MARK",
     "MANIFEST_SUFFIX",
+    "MARK_SUFFIX",
     "PERMIT",
     "RESTORE_CLAIM",
     "SNAPSHOT_SUFFIX",

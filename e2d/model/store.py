@@ -15,6 +15,8 @@ from e2d.model.recovery import RestoreOffer, RestoreProposal, SnapshotSource
 
 SNAPSHOT_SUFFIX = ".snap"
 MANIFEST_SUFFIX = ".json"
+MARK_SUFFIX = ".bookmark"
+"""It sorts first: e2d 1.6 expects a snapshot right after its manifest in a listing."""
 
 TIME_FORMAT = "%Y%m%dT%H%M%SZ"
 _FOLDER = re.compile(r"([0-9a-f]{16})/([0-9]{6})-([0-9a-f]{16})")
@@ -397,6 +399,11 @@ class SnapshotName:
         the snapshot.
         """
         return f"{self}{MANIFEST_SUFFIX}"
+
+    @property
+    def mark(self) -> str:
+        """The name of the store object that says that a person wants this backup."""
+        return f"{self}{MARK_SUFFIX}"
 
     @classmethod
     def parse(cls, text: str) -> SnapshotName | None:

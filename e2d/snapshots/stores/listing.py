@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator, Iterable, Sequence
 from e2d.archive.catalogue import Catalogue, StoredSnapshot, catalogue_of
 from e2d.archive.names import (
     MANIFEST_SUFFIX,
+    MARK_SUFFIX,
     ClusterFolder,
     SnapshotName,
 )
@@ -102,15 +103,16 @@ async def page_in(
 
 def _without_split(page: ObjectPage) -> tuple[Sequence[StoredObject], str | None]:
     """
-    Trim a page of a listing so that no manifest is separated from its snapshot.
+    Trim a page of a listing so that no snapshot is separated from its other objects.
 
     :return: the objects, and the name after which to go on; None at the end.
     """
     if not page.more:
         return page.objects, None
     objects = page.objects
-    if len(objects) > 1 and objects[-1].name.endswith(MANIFEST_SUFFIX):
-        objects = objects[:-1]
+    for suffix in (MANIFEST_SUFFIX, MARK_SUFFIX):
+        if len(objects) > 1 and objects[-1].name.endswith(suffix):
+            objects = objects[:-1]
     return objects, objects[-1].name
 
 

@@ -1,0 +1,179 @@
+"""
+The *mark* beside a snapshot that a person has saved, named or kept.
+
+A mark is a signed JSON object of its own, since ``rekey`` of e2d 1.6 drops unknown
+fields of a manifest, and a copy never reads a manifest twice.
+
+Note [The end of a keep]
+------------------------
+A clock that jumps ahead must not end a keep. So no clock is asked, but the dates of the
+later snapshots. They show that time has passed up to the last one before the end. What
+was left of the keep then must pass again between snapshots that are dated after the
+end. In a busy cluster that is a minute. After a jump of years it would be years, and
+no retention keeps so much evidence, so `_LONGEST_DOUBT` is enough.
+"""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Callable, Iterable, Mapping
+from datetime import UTC, datetime, timedelta
+
+from attrs import field, frozen
+
+from e2d.archive.errors import ArchiveError
+from e2d.archive.manifest import MAX_MANIFEST_BYTES, encode_with_signer
+from e2d.archive.names import SnapshotName
+from e2d.archive.passphrase_signatures import with_passphrase_signature
+from e2d.archive.sealing import KEY_BYTES, WrappedKey
+from e2d.formats import fields as check
+from e2d.interfaces import ISnapshotStore, ObjectMissing
+from e2d.snapshots.reading.encryption_keys import SnapshotKeys
+from e2d.snapshots.reading.protection import require_signature
+from e2d.snapshots.stores.objects import read_document
+from e2d.support.files import RunInPool
+
+FOREVER = datetime.max.replace(tzinfo=UTC)
+"""The end of a keep that has none."""
+
+NAME_PATTERN = r"(?![0-9a-f]{8}$|(?:latest|original)$)[A-Za-z][-A-Za-z0-9_]{0,62}"
+"""Matches a snapshot's name. It looks like no version, option, path or file name."""
+
+_FORMAT = 1
+
+_LONGEST_DOUBT = timedelta(days=7)
+"""How long a clock must have run after a jump before its date ends a keep."""
+
+
+@frozen(kw_only=True)
+class Mark:
+    """
+    What a person has asked for one snapshot.
+
+    :param is_saved: whether ``e2d snapshot save`` took the snapshot, and not e2d.
+    :param until: the end of the keep, or `FOREVER`; None leaves it to the retention.
+    :param serial: rises with each change, so that a copy can tell the later mark.
+    :param damage: why the stored mark is unreadable. The other fields are then unknown.
+    :param document: the JSON that the mark was decoded from.
+    :param wrapped: what a passphrase derives the key of its signature from.
+    """
+
+    snapshot: SnapshotName
+    is_saved: bool = False
+    name: str | None = None
+    until: datetime | None = None
+    serial: int = 0
+    damage: str | None = None
+    document: Mapping[str, object] = field(factory=dict, eq=False, repr=False)
+    wrapped: tuple[WrappedKey, ...] = field(default=(), eq=False, repr=False)
+
+    def is_in_force(self, others: Iterable[SnapshotName]) -> bool:
+        """
+        Whether the mark asks to keep its snapshot. See Note [The end of a keep].
+
+        :param others: snapshots of the store. With fewer, a keep only ends later.
+        """
+        if self.until is None:
+            return False
+        own = self.snapshot
+        dates = [
+            name.taken_at
+            for name in others
+            if name > own and name.folder.lineage == own.folder.lineage
+        ]
+        before = max([own.taken_at, *(date for date in dates if date <= self.until)])
+        after = [date for date in dates if date > self.until]
+        left = min(self.until - before, _LONGEST_DOUBT)
+        return not after or max(after) - min(after) < left
+
+    def encode(self, keys: SnapshotKeys) -> bytes:
+        """Encode the mark, signed as a manifest is. Blocks."""
+        until = self.until and self.until.isoformat()
+        # Not the manifest's keys: after a rekey, the copy has another manifest.
+        phrase = keys.passphrase
+        wrapped = [phrase.wrap(secrets.token_bytes(KEY_BYTES))] if phrase else []
+        document = {
+            "format": _FORMAT,
+            "marks": str(self.snapshot),
+            "saved": self.is_saved,
+            "name": self.name,
+            "until": "forever" if self.until == FOREVER else until,
+            "serial": self.serial,
+            "keys": wrapped,
+        }
+        signed = with_passphrase_signature(document, wrapped, phrase)
+        return encode_with_signer(signed, keys.signing_key)
+
+    @classmethod
+    def decode(cls, snapshot: SnapshotName, content: bytes) -> Mark:
+        """Decode a snapshot's mark, or note its ``damage``. No signature is checked."""
+        try:
+            fields = check.Fields(check.parse_json(content, MAX_MANIFEST_BYTES))
+            fields.required("format", check.number(_FORMAT))
+            if fields.required("marks", check.string) != str(snapshot):
+                return cls(snapshot=snapshot, damage="it belongs to another snapshot")
+            return cls(
+                snapshot=snapshot,
+                is_saved=fields.required("saved", check.boolean),
+                name=fields.optional("name", check.matching(NAME_PATTERN, "a name")),
+                until=fields.required("until", check.nullable(_end)),
+                serial=fields.required("serial", check.number(2**63)),
+                document=fields.document,
+                wrapped=fields.required(
+                    "keys", check.list_of(check.typed(dict, "a JSON object"))
+                ),
+            )
+        except check.InvalidDocument as error:
+            return cls(snapshot=snapshot, damage=str(error))
+
+
+def _end(value: object) -> datetime:
+    return FOREVER if value == "forever" else check.utc_time(value)
+
+
+async def read_mark(store: ISnapshotStore, snapshot: SnapshotName) -> Mark | None:
+    """
+    Read a snapshot's mark, whatever a listing says; None if it has none.
+
+    :raises StoreError: it could not be read.
+    """
+    try:
+        return Mark.decode(snapshot, await read_document(store, snapshot.mark))
+    except ObjectMissing:
+        return None
+
+
+@frozen
+class MarkCheck:
+    """
+    Checks marks with a node's keys. It raises `StoreError` if those cannot be read.
+
+    :param keys: reads the node's keys; blocks.
+    """
+
+    _keys: Callable[[], SnapshotKeys] = SnapshotKeys
+    _run_in_pool: RunInPool | None = None
+
+    async def doubt(self, mark: Mark) -> str | None:
+        """Why a mark is not to be believed; None if it is whole, and signed enough."""
+        if mark.damage or self._run_in_pool is None:
+            return mark.damage
+        keys = await self._run_in_pool(self._keys)
+        try:
+            if keys.signs:
+                await self._run_in_pool(
+                    lambda: require_signature(mark.document, mark.wrapped, keys)
+                )
+        except ArchiveError:
+            return "no key of this node has signed it"
+        return None
+
+    async def keeps(self, mark: Mark | None, others: Iterable[SnapshotName]) -> bool:
+        """
+        Whether a mark keeps its snapshot from every pruning, as one in doubt does.
+
+        :param others: see `Mark.is_in_force`.
+        """
+        if mark is None:
+            return False
+        return mark.is_in_force(others) or await self.doubt(mark) is not None
