@@ -84,7 +84,8 @@ def prune(config: str | None, *, yes: bool, as_json: bool) -> None:
                 subject = f"{subject} of {clusters} clusters"
             require_terminal(f"{subject} would be removed for good")
             confirm_with_reactor(f"Remove {subject} for good?")
-        pruning = await pruner.remove_with_note(due)
+        listed = [stored.name for stored in catalogue.snapshots]
+        pruning = await pruner.remove_with_note(due, listed)
         pruning.errors += [error for batch in expired for error in batch.errors]
         pruning.errors += [StoreError(_FORKED.format(lineage)) for lineage in forked]
         pruning.is_finished = all(batch.is_finished for batch in expired)

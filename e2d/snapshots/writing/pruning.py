@@ -33,6 +33,7 @@ from e2d.formats import fields as check
 from e2d.interfaces import ISnapshotStore, ObjectMissing, RemovalDenied, StoreError
 from e2d.snapshots.reading.backup_store import BackupStore
 from e2d.snapshots.reading.drill_marks import read_marks
+from e2d.snapshots.reading.marks import MarkCheck, read_mark
 from e2d.snapshots.stores.listing import backups_after
 from e2d.snapshots.stores.objects import exists, read_document
 from e2d.snapshots.writing.signed_snapshots import SignedSnapshots
@@ -108,6 +109,7 @@ class Pruner:
 
     Up to three expired backups are kept: the one that the heartbeat names, the newest
     that passed a drill, and the newest that was taken for a drill, which may still run.
+    So is each that its mark keeps. A mark is read just before its snapshot is removed.
 
     :param bases: returns the snapshots that a cluster's change log needs. They are
         kept too.
@@ -118,6 +120,7 @@ class Pruner:
     policy: RetentionPolicy
     _bases: Callable[[ClusterFolder], Awaitable[LogNeeds]] | None = None
     _signed: SignedSnapshots | None = None
+    marks: MarkCheck = MarkCheck()
     _sweep: _Sweep = field(factory=_Sweep, init=False)
 
     async def prune(self, newest: SnapshotName) -> Pruning:
@@ -130,7 +133,7 @@ class Pruner:
         """
         if not self._sweep.after.startswith(f"{newest.folder}/"):
             self._sweep = _Sweep(f"{newest.folder}/")
-        pruning = await self._next_page(self._sweep, newest, self._remove)
+        pruning = await self._next_page(self._sweep, newest, is_dry=False)
         if pruning.is_finished:
             self._sweep = _Sweep()
         return pruning
@@ -145,15 +148,11 @@ class Pruner:
 
         The search ends once ``most`` are found, or when the store keeps failing.
         """
-
-        async def leave(_name: SnapshotName) -> None:
-            """Leave a snapshot in the store, since this is a dry run."""
-
         sweep = _Sweep()
         total = Pruning()
         while not total.is_finished and len(total.removed) < most:
             before = sweep.after, sweep.stopped_at
-            pruning = await self._next_page(sweep, newest, leave)
+            pruning = await self._next_page(sweep, newest, is_dry=True)
             total.removed += pruning.removed
             total.errors += pruning.errors
             total.is_finished = pruning.is_finished
@@ -162,17 +161,21 @@ class Pruner:
                 break
         return total
 
-    async def remove(self, names: Iterable[SnapshotName]) -> Pruning:
+    async def remove(
+        self, names: Iterable[SnapshotName], listed: Sequence[SnapshotName] = ()
+    ) -> Pruning:
         """
-        Remove backups from the store; give up when several removals in a row fail.
+        Remove backups that no mark keeps; give up when several removals in a row fail.
 
+        :param listed: the store's snapshots, which show that a keep has ended.
         :return: the backups that were removed, and the errors.
         """
         pruning = Pruning()
         in_a_row = 0
         for name in names:
             try:
-                await self._remove(name)
+                if not await self._remove(name, listed):
+                    continue
             except StoreError as error:
                 pruning.errors.append(error)
                 in_a_row += 1
@@ -183,10 +186,12 @@ class Pruner:
                 in_a_row = 0
         return pruning
 
-    async def remove_with_note(self, names: Sequence[SnapshotName]) -> Pruning:
+    async def remove_with_note(
+        self, names: Sequence[SnapshotName], listed: Sequence[SnapshotName] = ()
+    ) -> Pruning:
         """Remove backups, and list them in ``pruned.json`` so no loss is reported."""
         problem = await self._note(names)
-        pruning = await self.remove(names)
+        pruning = await self.remove(names, listed)
         if problem and (problem := await self._note(pruning.removed)):  # it was full
             pruning.unnoted = problem
         return pruning
@@ -203,10 +208,7 @@ class Pruner:
         return None
 
     async def _next_page(
-        self,
-        sweep: _Sweep,
-        newest: SnapshotName,
-        remove: Callable[[SnapshotName], Awaitable[None]],
+        self, sweep: _Sweep, newest: SnapshotName, *, is_dry: bool
     ) -> Pruning:
         folder = newest.folder
         pruning = Pruning()
@@ -222,14 +224,15 @@ class Pruner:
             return Pruning(errors=[error])
         due = sorted([*old, *abandoned_uploads(page, folder)], reverse=True)
         spared = _Spared(self._store, newest)
+        listed = [stored.name for stored in page.snapshots]
         if old:
             await spared.read_heartbeat(pruning)
         for name in due:
             if sweep.stopped_at is not None and name >= sweep.stopped_at:
                 continue
             try:
-                if not await spared.includes(name, is_complete=name in old):
-                    await remove(name)
+                stays = await spared.includes(name, is_complete=name in old)
+                if not stays and await self._remove(name, listed, is_dry=is_dry):
                     pruning.removed.append(name)
             except StoreError as error:
                 pruning.errors.append(error)
@@ -272,11 +275,23 @@ class Pruner:
             pruning.errors.append(StoreError(_NOT_SIGNED))
         return replaced
 
-    async def _remove(self, name: SnapshotName) -> None:
+    async def _remove(
+        self,
+        name: SnapshotName,
+        listed: Sequence[SnapshotName],
+        *,
+        is_dry: bool = False,
+    ) -> bool:
+        """Remove a backup, or return False if its mark keeps it."""
+        mark = await read_mark(self._store, name)
+        if await self.marks.keeps(mark, listed):
+            return False
         # First the manifest: without it, the rest counts as unfinished.
-        for path in (name.manifest, name.snapshot):
+        paths = [name.manifest, name.snapshot, *([name.mark] if mark else [])]
+        for path in [] if is_dry else paths:
             with suppress(ObjectMissing):
                 await self._store.remove(path)
+        return True
 
 
 async def _is_signed(

@@ -14,6 +14,7 @@ from e2d.config.configuration import Configuration
 from e2d.config.quantities import DAY
 from e2d.interfaces import ISnapshotStore, RemovalDenied, StoreError
 from e2d.snapshots.reading.encryption_keys import load_keys
+from e2d.snapshots.reading.marks import MarkCheck
 from e2d.snapshots.stores.listing import backups_after
 from e2d.snapshots.writing.changes.upkeep import LogUpkeep, log_bases
 from e2d.snapshots.writing.pruning import Pruner
@@ -29,12 +30,14 @@ def make_pruner(
     policy = RetentionPolicy(**asdict(configuration.snapshot.retention))
     keys = partial(load_keys, configuration, only_to_open=True)
     signed = SignedSnapshots(store, keys, run_in_pool)
+    marks = MarkCheck(keys, run_in_pool)
     continuous = configuration.snapshot.continuous
     if not continuous.enabled:
-        return Pruner(store, policy, signed=signed)
+        return Pruner(store, policy, signed=signed, marks=marks)
     # The log is cut only at a snapshot that has outlived the time that is kept.
     daily = max(policy.daily, ceil(continuous.keep / DAY) + 2)
-    return Pruner(store, evolve(policy, daily=daily), partial(log_bases, store), signed)
+    bases = partial(log_bases, store)
+    return Pruner(store, evolve(policy, daily=daily), bases, signed, marks)
 
 
 def make_copy_retention(

@@ -62,7 +62,7 @@ class CostTests(CrowdedCase):
         """A snapshot, its heartbeats, the search for it and the attempt to prune."""
         requests, listed = self.costs(lambda _store: self.tick())
         self.assertEqual(self.saving.service.report().failures, 0)
-        self.assertLess(requests, 20)
+        self.assertLess(requests, 20 + 3)  # and the mark of each that is to be removed
         self.assertLess(listed, 2100)
 
     def test_idle(self):

@@ -12,14 +12,18 @@ from e2d.archive.catalogue import catalogue_of
 from e2d.archive.manifest import heartbeat_path
 from e2d.archive.retention import RetentionPolicy, expired_snapshots
 from e2d.interfaces import RemovalDenied
+from e2d.snapshots.reading.encryption_keys import SnapshotKeys
+from e2d.snapshots.reading.marks import FOREVER, Mark, MarkCheck
 from e2d.snapshots.writing.pruning import Pruner
 from tests.archive.snapshot_names import FOLDER
 from tests.options import examples, slow
 from tests.snapshots.crowded import CrowdedStore, old_backup
+from tests.snapshots.saved import at_once
 from tests.snapshots.stores.listings import ShortPages
 from tests.snapshots.writing.troubled import Troubled, objects_of
 
 TWO = RetentionPolicy(last=2, hourly=0, daily=0, weekly=0)
+SIGNING = SnapshotKeys(signing_keys=(b"ours",), trusted_keys=(b"ours",))
 
 
 def kept_of(objects, policy):
@@ -145,3 +149,57 @@ class PageTests(SynchronousTestCase):
             if attempt == 1:
                 store.refused = {}
         self.assertEqual(set(store.names_after("")), kept)
+
+
+class MarkTests(SynchronousTestCase):
+    """Of twenty daily backups two are to be kept, and the fourth has a mark."""
+
+    def setUp(self):
+        """Store them."""
+        self.names = [old_backup(FOLDER, 1440 * each, 50_000) for each in range(20)]
+        self.store = Troubled(content=objects_of(self.names))
+        self.pruner = Pruner(self.store, TWO, marks=MarkCheck(lambda: SIGNING, at_once))
+        self.own = self.names[3]
+        self.store.unlisted = {self.own.mark}  # no listing has to show it
+
+    def mark(self, until, keys=None):
+        """Write the mark."""
+        mark = Mark(snapshot=self.own, until=until)
+        self.store.content[self.own.mark] = mark.encode(keys or SIGNING)
+
+    def left(self):
+        """How many of the backup's three objects a pruning leaves."""
+        self.successResultOf(self.pruner.prune(self.names[-1]))
+        self.assertNotIn(self.names[2].snapshot, self.store.content)
+        return sum(name.startswith(str(self.own)) for name in self.store.content)
+
+    def test_kept(self):
+        """It stays."""
+        self.mark(FOREVER)
+        self.assertEqual(self.left(), 3)
+
+    def test_ended(self):
+        """It goes with its mark."""
+        self.mark(self.names[9].taken_at)
+        self.assertEqual(self.left(), 0)
+
+    def test_not_signed(self):
+        """Only a node's key can release it."""
+        self.mark(None, SnapshotKeys())
+        self.assertEqual(self.left(), 3)
+
+    def test_unreadable(self):
+        """It stays if the mark is damaged, or the store withholds it."""
+        self.store.content[self.own.mark] = b"{"
+        self.assertEqual(self.left(), 3)
+        self.mark(None)
+        self.store.unreadable = {self.own.mark}
+        self.assertEqual(self.left(), 3)
+
+    def test_kept_after_preview(self):
+        """A command reads the mark again after it has asked."""
+        due = self.successResultOf(self.pruner.expired(self.names[-1], 100)).removed
+        self.mark(FOREVER)
+        pruning = self.successResultOf(self.pruner.remove(due, self.names))
+        self.assertEqual(set(due) - set(pruning.removed), {self.own})
+        self.assertEqual(self.left(), 3)
