@@ -6,6 +6,7 @@ from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from datetime import datetime, timedelta
 from itertools import product
 from math import ceil, inf
+from operator import attrgetter
 from statistics import median
 
 from attrs import frozen
@@ -50,19 +51,23 @@ class RetentionPolicy:
     """
     How many backups are kept. A backup stays if any of these rules keeps it.
 
-    Only hours, days and weeks that have backups are counted, and not from now on back.
+    Only periods that have backups are counted, in UTC, and not from now on back.
     So a month of downtime, or a step of the clock, counts as one period at most.
 
     :param last: how many of the newest backups are kept.
     :param hourly: for how many hours the newest backup of the hour is kept.
     :param daily: for how many days the newest backup of the day is kept.
     :param weekly: for how many weeks the newest backup of the week is kept.
+    :param monthly: for how many months the newest backup of the month is kept.
+    :param yearly: for how many years the newest backup of the year is kept.
     """
 
     last: int
     hourly: int
     daily: int
     weekly: int
+    monthly: int = 0
+    yearly: int = 0
 
 
 @frozen
@@ -78,22 +83,44 @@ class LogNeeds:
     next_base: SnapshotName | None = None
 
 
+def keeping_rules(
+    catalogue: Catalogue, folder: ClusterFolder, policy: RetentionPolicy
+) -> dict[SnapshotName, list[str]]:
+    """
+    The rules that keep each backup of one cluster now; none for one that has expired.
+
+    A rule is named like its field of the policy, and ``last`` comes first. That rule
+    always keeps the newest backup.
+    """
+    newest_first = sorted(
+        (stored for stored in catalogue.snapshots if stored.name.folder == folder),
+        reverse=True,
+    )
+    dated = _without_wrong_dates(newest_first)
+    kept = {
+        "last": newest_first[: max(1, policy.last)],
+        "hourly": _newest_of_each(dated, policy.hourly, hour_of),
+        "daily": _newest_of_each(dated, policy.daily, datetime.date),
+        "weekly": _newest_of_each(dated, policy.weekly, _week),
+        "monthly": _newest_of_each(dated, policy.monthly, attrgetter("year", "month")),
+        "yearly": _newest_of_each(dated, policy.yearly, attrgetter("year")),
+    }
+    rules: dict[SnapshotName, list[str]] = {stored.name: [] for stored in newest_first}
+    for rule, snapshots in kept.items():
+        for stored in snapshots:
+            rules[stored.name].append(rule)
+    return rules
+
+
 def expired_snapshots(
     catalogue: Catalogue, folder: ClusterFolder, policy: RetentionPolicy
 ) -> tuple[StoredSnapshot, ...]:
     """
     The backups of one cluster that may be removed, oldest first; never the newest.
     """
-    newest_first = sorted(
-        (stored for stored in catalogue.snapshots if stored.name.folder == folder),
-        reverse=True,
-    )
-    kept = set(newest_first[: max(1, policy.last)])
-    dated = _without_wrong_dates(newest_first)
-    kept.update(_newest_of_each(dated, policy.hourly, hour_of))
-    kept.update(_newest_of_each(dated, policy.daily, datetime.date))
-    kept.update(_newest_of_each(dated, policy.weekly, _week))
-    return tuple(stored for stored in reversed(newest_first) if stored not in kept)
+    rules = keeping_rules(catalogue, folder, policy)
+    own = (stored for stored in catalogue.snapshots if stored.name.folder == folder)
+    return tuple(sorted(stored for stored in own if not rules[stored.name]))
 
 
 def abandoned_uploads(

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from itertools import combinations
 
-from attrs import frozen
+from attrs import astuple, frozen
 
 from e2d.advice import Advice, Command
 from e2d.config.configuration import Configuration
@@ -387,8 +387,7 @@ def _check_store(path: str, store: Snapshots | Copy, report: _Report) -> None:
             f"`{path}.s3.kmsKeyId` needs `{sse}: aws:kms`",
             "set that, or remove the key",
         )
-    kept = store.retention
-    if not (kept.last or kept.hourly or kept.daily or kept.weekly):
+    if not any(astuple(store.retention)):
         report.error(
             f"{path}.retention",
             f"`{path}.retention` would keep no snapshots",

@@ -9,7 +9,12 @@ from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.archive.catalogue import Catalogue, StoredSnapshot, catalogue_of
-from e2d.archive.retention import RetentionPolicy, abandoned_uploads, expired_snapshots
+from e2d.archive.retention import (
+    RetentionPolicy,
+    abandoned_uploads,
+    expired_snapshots,
+    keeping_rules,
+)
 from tests.archive.snapshot_names import FOLDER, START, taken
 from tests.options import slow
 
@@ -58,6 +63,29 @@ class RetentionTests(SynchronousTestCase):
         keeping = RetentionPolicy(last=10, hourly=24, daily=7, weekly=4)
         self.assertEqual(
             len(self.kept(every_ten_minutes(60), keeping)), 10 + 22 + 6 + 3
+        )
+
+    def test_months_and_years(self) -> None:
+        """Pruning after each snapshot leaves the last of each month and year."""
+        policy = evolve(NOTHING, last=2, monthly=3, yearly=3)
+        first = START.replace(year=2021, month=1, day=5)
+        left: set[StoredSnapshot] = set()
+        for number in range(160):
+            name = evolve(taken(number), taken_at=first + timedelta(days=10 * number))
+            left.add(StoredSnapshot(name=name, stored_bytes=1))
+            catalogue = Catalogue(snapshots=tuple(left), unfinished=(), unknown=())
+            left -= set(expired_snapshots(catalogue, FOLDER, policy))
+        rules = keeping_rules(catalogue, FOLDER, policy)
+        self.assertEqual(
+            {str(name.taken_at.date()): kept for name, kept in rules.items() if kept},
+            {
+                "2025-05-14": ["last", "monthly", "yearly"],
+                "2025-05-04": ["last"],
+                "2025-04-24": ["monthly"],
+                "2025-03-25": ["monthly"],
+                "2024-12-25": ["yearly"],
+                "2023-12-31": ["yearly"],
+            },
         )
 
     def test_after_a_pause(self) -> None:

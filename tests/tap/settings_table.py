@@ -109,7 +109,7 @@ def _retention(prefix: str, pruner, others: Mapping[str, object]) -> list[Row]:
             17,
             others,
         )
-        for rule in ("last", "hourly", "daily", "weekly")
+        for rule in ("last", "hourly", "daily", "weekly", "monthly", "yearly")
     ]
 
 

@@ -29,7 +29,9 @@ class Rules(NamedTuple):
     """
     A retention policy: the numbers of snapshots, and the hours of change log, to keep.
 
-    ``log_hours`` is 0 without a change log.
+    ``log_hours`` is 0 without a change log. The inventory stores ``monthly`` and
+    ``yearly`` in a field of their own, since e2d 1.6 discards one with more than five
+    rules.
     """
 
     last: int
@@ -37,6 +39,8 @@ class Rules(NamedTuple):
     daily: int
     weekly: int
     log_hours: int
+    monthly: int = 0
+    yearly: int = 0
 
     def within(self, other: Rules) -> Rules:
         """The retention rules that keep only what both these and ``other`` keep."""
@@ -131,6 +135,9 @@ class Inventory:
         `e2d.cluster.etcd_keys.INVENTORY`.
         """
         record = asdict(self, recurse=False) | {"folder": str(self.folder)}
+        record["rules"] = self.rules[:5]
+        if any(self.rules[5:]):
+            record["long_rules"] = self.rules[5:]
         record["snapshots"] = [str(name).rpartition("/")[2] for name in self.snapshots]
         return json.dumps(record, sort_keys=True).encode()
 
@@ -155,7 +162,10 @@ class Inventory:
             inventory = cls(
                 store=record.required("store", printable_text),
                 folder=own,
-                rules=Rules(*record.required("rules", check.list_of(_number, 5, 5))),
+                rules=Rules(
+                    *record.required("rules", check.list_of(_number, 5, 5)),
+                    *record.get("long_rules", check.list_of(_number, 2, 2), ()),
+                ),
                 snapshots=tuple(filter(None, map(SnapshotName.parse, paths))),
                 spans=tuple(map(Revisions._make, record.required("spans", spans))),
                 bases=record.required("bases", _texts),

@@ -203,6 +203,22 @@ class Retention:
         cautious=Cautious.LONGER,
         about="For how many weeks the newest snapshot of each is kept.",
     )
+    monthly: int = key(
+        "snapshot.retention.monthly",
+        _count("months"),
+        default=0,
+        shared=Shared.YES,
+        cautious=Cautious.LONGER,
+        about="For how many months the newest snapshot of each is kept.",
+    )
+    yearly: int = key(
+        "snapshot.retention.yearly",
+        _count("years"),
+        default=0,
+        shared=Shared.YES,
+        cautious=Cautious.LONGER,
+        about="For how many years the newest snapshot of each is kept.",
+    )
 
 
 @frozen(kw_only=True)

@@ -143,6 +143,18 @@ class LossTests(Case):
         self.saving.clock.advance(HOUR)
         self.assertEqual(inventory.usage(), ())
 
+    def test_monthly(self) -> None:
+        """The pruning of a month is no loss, but that of one that is kept is."""
+        self.saving.pruner.policy = evolve(ONE, monthly=3)
+        self.saving.pruner._bases = None
+        self.restart(log_hours=0)
+        self.take(5, apart=31 * 24 * HOUR)
+        self.assert_quiet()
+        self.assertEqual(len(self.saving.names()), 3)
+        self.remove(self.saving.names()[0])
+        self.restart()
+        self.assertIn("the snapshot of", self.loss())
+
     def test_missing_mount(self) -> None:
         """Backups go on, and the real store gets all of them when it is back."""
         real = self.remove("")
@@ -493,6 +505,13 @@ class FormatTests(Case):
         """A value stays readable, and a damaged one counts as none."""
         self.assertEqual(Inventory.decode(STORED, self.folder).encode(), STORED)
         self.assertIsNone(Inventory.decode(STORED.replace(b"3, ", b""), self.folder))
+
+    def test_long_rules(self) -> None:
+        """Months and years are stored beside the five rules that e2d 1.6 requires."""
+        stored = STORED.replace(b'"lost":', b'"long_rules": [12, 7], "lost":')
+        inventory = Inventory.decode(stored, self.folder)
+        self.assertEqual((inventory.rules.monthly, inventory.rules.yearly), (12, 7))
+        self.assertEqual(inventory.encode(), stored)
 
     def test_largest(self) -> None:
         """The loss of any number of snapshots fits into a value, as an even sample."""

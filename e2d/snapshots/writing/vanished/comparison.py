@@ -98,10 +98,7 @@ def kept(inventory: Inventory, more: Iterable[SnapshotName]) -> set[SnapshotName
     names = {*inventory.snapshots, *more}
     stored = tuple(StoredSnapshot(name=name, stored_bytes=0) for name in names)
     catalogue = Catalogue(snapshots=stored, unfinished=(), unknown=())
-    rules = inventory.rules
-    policy = RetentionPolicy(
-        last=rules.last, hourly=rules.hourly, daily=rules.daily, weekly=rules.weekly
-    )
-    expired = expired_snapshots(catalogue, inventory.folder, policy)
-    bases = inventory.bases if rules.log_hours else ()
+    rules = inventory.rules._asdict()
+    bases = inventory.bases if rules.pop("log_hours") else ()
+    expired = expired_snapshots(catalogue, inventory.folder, RetentionPolicy(**rules))
     return names - {old.name for old in expired if old.name.version not in bases}
