@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 
 from attrs import frozen
@@ -91,6 +92,15 @@ class Catalogue:
         named |= {part.name.folder for part in self.log}
         places = (ClusterFolder.parse(name.rpartition("/")[0]) for name in self.unknown)
         return named.union(self.with_heartbeat, filter(None, places))
+
+    @property
+    def folder_bytes(self) -> Counter[ClusterFolder]:
+        """The size of each cluster's listed snapshots and change log."""
+        sizes = Counter[ClusterFolder]()
+        for listed in (self.snapshots, self.log):
+            for stored in listed:
+                sizes[stored.name.folder] += stored.stored_bytes
+        return sizes
 
     def is_stray(self, folder: ClusterFolder) -> bool:
         """

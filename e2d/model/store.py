@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 from datetime import datetime
 from enum import Enum
 
@@ -209,6 +210,36 @@ class Elsewhere:
         return tuple(StoredCluster(**asdict(folder)) for folder in sorted(self.folders))
 
 
+@frozen(kw_only=True)
+class ReplacedBackups:
+    """
+    The backups of a cluster's earlier generations, whose snapshots no daemon prunes.
+
+    :param generations: their numbers, the one with the most bytes first.
+    :param is_partial: whether the store was not listed whole, so there may be more.
+    """
+
+    generations: tuple[int, ...]
+    stored_bytes: int
+    is_partial: bool = False
+
+    @classmethod
+    def among(
+        cls, sizes: Mapping[ClusterFolder, int], *, is_partial: bool = False
+    ) -> ReplacedBackups | None:
+        """Sum up a store's folders; None if it has one generation, or two lineages."""
+        latest = max((folder.generation for folder in sizes), default=0)
+        old = [folder for folder in sizes if folder.generation < latest]
+        if not old or len({folder.lineage for folder in sizes}) > 1:
+            return None
+        old.sort(key=sizes.__getitem__, reverse=True)
+        return cls(
+            generations=tuple(dict.fromkeys(folder.generation for folder in old)),
+            stored_bytes=sum(sizes[folder] for folder in old),
+            is_partial=is_partial,
+        )
+
+
 @frozen
 class StoreAnswer:
     """
@@ -243,6 +274,7 @@ class StoreAnswer:
     :param left_for: the store that the cluster has moved its backups to, if this store
         is marked as left. That is also a ``doubt``.
     :param left_for_endpoint: that store's ``snapshot.s3.endpoint``, if it has one.
+    :param replaced: the size of the earlier generations, for the status.
     """
 
     state: StoreState
@@ -264,6 +296,7 @@ class StoreAnswer:
     unmounted: str | None = field(default=None, kw_only=True)
     left_for: str | None = field(default=None, kw_only=True)
     left_for_endpoint: str | None = field(default=None, kw_only=True)
+    replaced: ReplacedBackups | None = field(default=None, kw_only=True, eq=False)
     is_partial: bool = field(default=False, kw_only=True)
     asked_at: float = field(default=0.0, kw_only=True, eq=False)
     watched_for: float = field(default=0.0, kw_only=True, eq=False)

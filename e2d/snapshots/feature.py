@@ -284,6 +284,7 @@ class Backups(Feature):
             if newest_at is None
             else (now_at - newest_at).total_seconds(),
             late=self._lateness(min(bounds)),
+            replaced=None if store.rivals else store.replaced,
             **asdict(cost),
         )
 

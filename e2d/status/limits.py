@@ -69,6 +69,9 @@ RESOURCES = {
         _is_disk_low,
     ),
     "disk_inodes": _INODES,
+    "aside_bytes": Resource(  # a part of disk_bytes, which warns first
+        "disk space", "remove old copies of etcd's data", lambda _report, _codes: True
+    ),
     "store_bytes": _STORE,
     "store_inodes": _INODES,
     "copy_bytes": _STORE,

@@ -23,6 +23,7 @@ from e2d.advice.target import Target
 from e2d.model import Alarm, EtcdMember, EtcdStatus, MemberID
 from e2d.model.etcd import LongLock
 from e2d.model.limits import Usage
+from e2d.model.store import ReplacedBackups
 from e2d.model.summary import Difference, LossCost, NodeSummary
 from e2d.status.ring_report import RingReport
 from e2d.status.warnings import StatusWarning
@@ -286,6 +287,7 @@ class SnapshotReport(LossCost):
     :param drill: the state of drills; None if they are switched off.
     :param failure: why any part of the backups fails on this node.
     :param late: a warning that the change log is far behind, whichever node writes it.
+    :param replaced: the backups of earlier generations; None if none are known.
     """
 
     store: str
@@ -304,6 +306,7 @@ class SnapshotReport(LossCost):
     failure: str | None = None
     late: str | None = None
     copy: CopyReport | None = None
+    replaced: ReplacedBackups | None = None
 
 
 @frozen(kw_only=True)

@@ -7,9 +7,10 @@ from math import ceil
 
 from e2d.advice import ELSEWHERE, HERE, Advice, Command, Place, on_nodes
 from e2d.cluster.leases import LONGEST_WAIT
-from e2d.cluster.wording import duration_text
+from e2d.cluster.wording import duration_text, list_names
 from e2d.model import Alarm
 from e2d.model.codes import Code
+from e2d.model.store import ReplacedBackups
 from e2d.model.summary import Paused
 from e2d.status.document import Snapshots, Status
 from e2d.status.json_form import to_json
@@ -148,6 +149,29 @@ def restart_rows(restart: RestartReport | None) -> list[str]:
         Advice(f"{restart.state}: ", restart_reason(restart)),
         *[f"{word}: {', '.join(names)}" for word, names in groups.items() if names],
     ]
+
+
+def replaced_text(replaced: ReplacedBackups) -> str:
+    """Say how much earlier generations take in the store, and how to remove one."""
+    numbers = list_names(map(str, sorted(replaced.generations)))
+    largest, *others = replaced.generations
+    subject = f"generations {numbers} take" if others else f"generation {numbers} takes"
+    least = "at least " if replaced.is_partial else ""
+    return Advice(
+        f"the replaced {subject} {least}{format_size(replaced.stored_bytes)} in the",
+        " store; to free space, run ",
+        Command("e2d snapshot prune --generation", str(largest)),
+    )
+
+
+def aside_rows(status: Status) -> Iterator[str]:
+    """Say how much disk space the data takes that this node has set aside."""
+    for usage in status.limits:
+        if usage.name == "aside_bytes":
+            yield (
+                f"{format_size(usage.used)} of old data in {usage.path}; e2d never"
+                " deletes it, so remove the directories there that you do not need"
+            )
 
 
 def space_outlook(status: Status, space: SpaceReport) -> Iterator[str]:

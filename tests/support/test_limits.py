@@ -2,13 +2,19 @@
 
 from functools import partial
 from pathlib import Path
+from random import Random
 
 from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.support.machine.limits import UsageWatch, store_usage
-from e2d.support.machine.usage import disk_usage, memory_limit_clause, process_usage
+from e2d.support.machine.usage import (
+    aside_usage,
+    disk_usage,
+    memory_limit_clause,
+    process_usage,
+)
 from tests.etcd.on_disk import at_once
 
 
@@ -83,6 +89,17 @@ class UsageTests(SynchronousTestCase):
         self.assertEqual(self.measured({}), {})
         self.assertEqual(list(disk_usage("disk", "/proc")), [])
         self.assertEqual(list(disk_usage("disk", self.mktemp())), [])
+
+    def test_aside(self) -> None:
+        """All copies count, links are not followed, and without any there is no row."""
+        data = Path(self.mktemp())
+        self.assertEqual(list(aside_usage(str(data))), [])
+        for name in ("member", "e2d/aside/first/member", "e2d/aside/second/member"):
+            (data / name).mkdir(parents=True)
+            (data / name / "db").write_bytes(Random(1).randbytes(2**20))
+        (data / "e2d/aside/link").symlink_to((data / "member").absolute())
+        (usage,) = aside_usage(str(data))
+        self.assertEqual((usage.used >> 20, usage.path), (2, f"{data}/e2d/aside"))
 
     def test_each_disk_once(self) -> None:
         """A store has rows only if its disk has none yet."""

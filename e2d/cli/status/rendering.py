@@ -29,6 +29,7 @@ from e2d.status.sentences import (
     STANDING_WORDS,
     TRANSIENT_STATES,
     agent_facts,
+    aside_rows,
     copy_text,
     doubt_rows,
     job_row,
@@ -37,6 +38,7 @@ from e2d.status.sentences import (
     order_rows,
     outlook,
     pause_rows,
+    replaced_text,
     restart_rows,
     restored_rows,
     space_outlook,
@@ -81,7 +83,9 @@ def status_lines(status: Status, *, verbose: bool = False) -> list[Line]:
         *section("snapshots", _snapshots(status)),
         *(_agent(status) if status.agent else _cluster(status, verbose=verbose)),
         *section("node", [_node(status)]),
-        *section("data", [f"{status.node.data_dir}: {status.data}"]),
+        *section(
+            "data", [f"{status.node.data_dir}: {status.data}", *aside_rows(status)]
+        ),
         *section("details", _details(status) if verbose else []),
         *explain,
     ]
@@ -221,6 +225,7 @@ def _snapshots(status: Status) -> list[str]:
         *_copy(snapshots),
         *_drill(None if is_unknown else snapshots.drill),
         *_total_loss(status, snapshots),
+        *([replaced_text(snapshots.replaced)] if snapshots.replaced else []),
     ]
 
 

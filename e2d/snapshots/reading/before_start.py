@@ -50,6 +50,7 @@ from e2d.model import (
 )
 from e2d.model.etcd import DataEnd
 from e2d.model.recovery import RestoreOffer
+from e2d.model.store import ReplacedBackups
 from e2d.snapshots.reading.backup_store import BackupStore, StoredFile
 from e2d.snapshots.reading.choosing import BackupChooser
 from e2d.snapshots.reading.claims import decode_restore_claim
@@ -120,6 +121,9 @@ class StoreSurvey:
             description,
             claims=claims,
             only_seals=self._keys.only_seals,
+            replaced=ReplacedBackups.among(
+                catalogue.folder_bytes, is_partial=not outline.is_whole
+            ),
         )
         chooser = BackupChooser(self._store, self._keys)
         contents = chooser.contents(

@@ -15,7 +15,7 @@ from e2d.model.limits import Usage
 from e2d.status.report import Report
 from e2d.support.files import RunInPool, etcd_directories
 from e2d.support.machine.threads import SnapshotThreads
-from e2d.support.machine.usage import disk_usage, process_usage
+from e2d.support.machine.usage import aside_usage, disk_usage, process_usage
 from e2d.support.services import InterruptibleService, ResourceService
 from e2d.support.tree import Feature
 
@@ -75,6 +75,7 @@ def make_limits(reactor: IDaemonReactor, configuration: Configuration) -> Featur
 
 def _machine_usage(data_dir: str) -> Iterator[Usage]:
     yield from _once_a_disk(("disk", path) for path in etcd_directories(data_dir))
+    yield from aside_usage(data_dir)
     yield from process_usage()
 
 

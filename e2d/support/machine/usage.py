@@ -9,6 +9,7 @@ from __future__ import annotations
 import errno
 import os
 import re
+import shutil
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -16,6 +17,9 @@ from pathlib import Path
 from e2d.model.limits import Usage
 
 _MIB = 1024 * 1024
+
+_STAT_BLOCK_BYTES = 512
+"""The unit of ``st_blocks``: see stat(2)."""
 
 ETCD_RESERVE_MEMORY_BYTES = 64 * _MIB
 """The memory that e2d's own work leaves free, for etcd to grow meanwhile."""
@@ -34,6 +38,16 @@ def disk_usage(kind: str, path: str) -> Iterator[Usage]:
         if disk.f_files >= max(1, disk.f_favail):  # Btrfs has no limit, and reports 0
             used = disk.f_files - disk.f_favail
             yield Usage(f"{kind}_inodes", used, disk.f_files, path)
+
+
+def aside_usage(data_dir: str) -> Iterator[Usage]:
+    """Yield the share of its disk that ``e2d/aside`` takes, as du counts, if any."""
+    path = Path(data_dir, "e2d", "aside")
+    with suppress(OSError):
+        files = (place / name for place, _, names in path.walk() for name in names)
+        used = sum(file.lstat().st_blocks for file in files) * _STAT_BLOCK_BYTES
+        if used and (limit := shutil.disk_usage(path).total):
+            yield Usage("aside_bytes", used, limit, str(path))
 
 
 def process_usage(root: Path = Path("/")) -> Iterator[Usage]:

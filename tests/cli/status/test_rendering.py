@@ -15,6 +15,8 @@ from e2d.cli.text import Tone
 from e2d.cluster.situation import Situation
 from e2d.model import DataKind, GossipState, Pause
 from e2d.model.codes import Code
+from e2d.model.limits import Usage
+from e2d.model.store import ClusterFolder, ReplacedBackups
 from e2d.status.node_status import cluster_report
 from e2d.status.report import ChangeLogReport, Report, RestartReport
 from e2d.status.warnings import coded
@@ -108,6 +110,23 @@ class StatusTests(SynchronousTestCase):
         snapshots = evolve(report.snapshots, changes=log, users_unknown=True)
         text = " ".join(shown(evolve(report, snapshots=snapshots)).split())
         self.assertIn("`e2d snapshot save` on n3", text)
+
+    def test_sizes_of_old_data(self) -> None:
+        """The command names the largest of the replaced generations."""
+        sizes = {
+            ClusterFolder(lineage="a" * 16, generation=number, cluster_id=number): size
+            for number, size in ((1, 1000), (2, 4000), (3, 9000))
+        }
+        report = full_report()
+        replaced = ReplacedBackups.among(sizes, is_partial=True)
+        report = evolve(
+            report,
+            snapshots=evolve(report.snapshots, replaced=replaced),
+            limits=(Usage("aside_bytes", 7000, 10**9, "/data/e2d/aside"),),
+        )
+        text = " ".join(shown(report).split())
+        self.assertRegex(text, "generations 1, 2 take at least 5.*--generation 2`")
+        self.assertRegex(text, r"7\S* kB of old data in /data/e2d/aside")
 
     def test_age_from_the_store(self) -> None:
         """While etcd does not serve, the store tells the age."""
