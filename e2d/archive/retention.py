@@ -54,7 +54,8 @@ class RetentionPolicy:
     Only periods that have backups are counted, in UTC, and not from now on back.
     So a month of downtime, or a step of the clock, counts as one period at most.
 
-    :param last: how many of the newest backups are kept.
+    :param last: how many of the newest backups are kept. Marked ones are counted apart,
+        so that e2d's own do not push out one that a person has saved.
     :param hourly: for how many hours the newest backup of the hour is kept.
     :param daily: for how many days the newest backup of the day is kept.
     :param weekly: for how many weeks the newest backup of the week is kept.
@@ -97,8 +98,11 @@ def keeping_rules(
         reverse=True,
     )
     dated = _without_wrong_dates(newest_first)
+    marked = [stored for stored in newest_first if stored.is_marked]
+    unmarked = [stored for stored in newest_first if not stored.is_marked]
+    last = max(1, policy.last)
     kept = {
-        "last": newest_first[: max(1, policy.last)],
+        "last": marked[:last] + unmarked[:last],
         "hourly": _newest_of_each(dated, policy.hourly, hour_of),
         "daily": _newest_of_each(dated, policy.daily, datetime.date),
         "weekly": _newest_of_each(dated, policy.weekly, _week),

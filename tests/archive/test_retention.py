@@ -65,6 +65,16 @@ class RetentionTests(SynchronousTestCase):
             len(self.kept(every_ten_minutes(60), keeping)), 10 + 22 + 6 + 3
         )
 
+    def test_marked_apart(self) -> None:
+        """Marked snapshots and e2d's own do not push each other out."""
+        snapshots = tuple(
+            StoredSnapshot(name=taken(minute), stored_bytes=1, is_marked=kind == "m")
+            for minute, kind in enumerate("mm-m-----")
+        )
+        catalogue = Catalogue(snapshots=snapshots, unfinished=(), unknown=())
+        kept = self.kept(catalogue, evolve(NOTHING, last=2))
+        self.assertEqual(kept, [taken(minute).taken_at for minute in (1, 3, 7, 8)])
+
     def test_months_and_years(self) -> None:
         """Pruning after each snapshot leaves the last of each month and year."""
         policy = evolve(NOTHING, last=2, monthly=3, yearly=3)
