@@ -220,7 +220,7 @@ def judge_restart(status: Status, *, starts: int, turns: int) -> Status | Pendin
     help="How long, such as 90m or 12h.  [default: 1h]",
 )
 @click.option(
-    "--until", metavar="TIME", help="When it ends, such as 2026-01-31T18:00:00Z."
+    "--until", metavar="TIME", help="When it ends: 18:00, or 2026-01-31T18:00:00Z."
 )
 @click.option(
     "--reason", metavar="TEXT", default="", help="Why; e2d status shows this text."

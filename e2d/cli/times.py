@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import re
 from contextlib import suppress
-from datetime import UTC, date, datetime, timedelta
+from datetime import UTC, date, datetime, time, timedelta
 from itertools import product
 
 import click
@@ -19,7 +19,7 @@ _TIME = re.compile(
     ((?P<weekday>Mon|Tue|Wed|Thu|Fri|Sat|Sun),?\ )?
     (?P<date>.*?)
     (
-        (T|\ at\ |\ )(?P<clock>\d\d:\d\d(:\d\d([.,]\d+)?)?)
+        (^|T|\ at\ |\ )(?P<clock>\d\d:\d\d(:\d\d([.,]\d+)?)?)
         (\ ?(?P<offset>[+-]\d\d(:?[0-5]\d)?))?
         (\ ?(?P<zone>Z|[A-Z]{3,5}))?
         (?P<year>\ \d{4})?
@@ -28,6 +28,7 @@ _TIME = re.compile(
     re.VERBOSE | re.IGNORECASE | re.ASCII,
 )
 _DATES = ("%Y-%m-%d", "%Y/%m/%d", "%d %b %Y", "%b %d %Y", "%d/%m/%Y", "%m/%d/%Y")
+_UTC_NAMES = {"Z", "UTC", "GMT"}
 _UNIT_WORD = re.compile(r"(second|sec|minute|min|hour|day)s?")
 
 _YEAR_OPTIONAL_WITHIN = timedelta(days=90)
@@ -44,6 +45,8 @@ def parse_time(text: str, now_at: datetime, option: str) -> datetime:
     """
     Read the value of an option, as a time in the local zone.
 
+    A time without a date is of today, even if it is still to come.
+
     :raises click.BadParameter: it is no time, or may mean several.
     """
     try:
@@ -51,7 +54,10 @@ def parse_time(text: str, now_at: datetime, option: str) -> datetime:
     except _Unclear as error:
         problem = str(error)
     except (ValueError, OverflowError, OSError):
-        problem = "is not a time; write 2026-03-01T14:03:20Z or '2026-03-01 14:03:20'"
+        problem = (
+            "is not a time; write 09:30 for today, '2026-03-01 14:03:20' or"
+            " 2026-03-01T14:03:20Z"
+        )
     raise click.BadParameter(f"{text[:40]!a} {problem}", param_hint=option)
 
 
@@ -68,7 +74,10 @@ def _read(text: str, now_at: datetime) -> datetime:
     parts = _TIME.fullmatch(text)
     assert parts is not None
     readings: set[datetime] = set()
-    days = _days(parts["date"] + (parts["year"] or ""), now_at.date())
+    if written_date := parts["date"] + (parts["year"] or ""):
+        days = _days(written_date, now_at.date())
+    else:
+        days = [_today(parts, now_at)]
     weekday = parts["weekday"] and parts["weekday"].title()
     if not (matching := [day for day in days if weekday in (None, f"{day:%a}")]):
         raise _Unclear(f"has the wrong weekday: {days[0]} is a {days[0]:%A}")
@@ -80,6 +89,13 @@ def _read(text: str, now_at: datetime) -> datetime:
         choices = " or ".join(reading.isoformat() for reading in sorted(readings))
         raise _Unclear(f"is ambiguous; write {choices}")
     return readings.pop()
+
+
+def _today(parts: re.Match[str], now_at: datetime) -> date:
+    """Today's date in the zone of a written time, which may not be the local date."""
+    written = time.fromisoformat(f"{parts['clock']}{parts['offset'] or ''}")
+    zone = UTC if (parts["zone"] or "").upper() in _UTC_NAMES else written.tzinfo
+    return now_at.astimezone(zone).date()
 
 
 def _days(text: str, today: date) -> list[date]:
@@ -106,7 +122,7 @@ def _in_zone(written: datetime, zone: str | None) -> list[datetime]:
     The instants that a written time may mean in a time zone: one, or two during the
     hour in which summer time ends.
     """
-    is_utc = (zone or "").upper() in {"Z", "UTC", "GMT"}
+    is_utc = (zone or "").upper() in _UTC_NAMES
     if is_utc and written.utcoffset():
         raise ValueError("two zones")
     if is_utc or written.tzinfo:

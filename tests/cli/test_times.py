@@ -13,6 +13,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from e2d.api.page.elements import age_text
 from e2d.archive.names import TIME_FORMAT
 from e2d.cli.backups.options import local_time, parse_moment
+from e2d.cli.times import parse_time
 from e2d.status.json_form import to_json
 from e2d.status.text import format_time
 from tests.options import slow
@@ -69,6 +70,34 @@ class TimeTests(SynchronousTestCase):
             " 2026-12-27t08:47:44z\r\n",
             "@1798361264",
         )
+
+    def test_today(self) -> None:
+        """A time without a date is of today, in the local zone unless it has one."""
+        self.assert_means(
+            "2026-12-27 08:47", "09:47", "09:47:00", "09:47 CET", "08:47Z", "03:47-05"
+        )
+
+    def test_today_in_another_zone(self) -> None:
+        """At half past midnight in Berlin, it is still yesterday in UTC."""
+        night = datetime(2026, 12, 26, 23, 30, tzinfo=UTC)
+        texts = ("00:10", "23:10 UTC", "18:10 -0500", "08:10+09:00")
+        self.assert_means("2026-12-26 23:10", *texts, now=night)
+
+    def test_later_today(self) -> None:
+        """It is never taken for yesterday, which is offered. A pause may end then."""
+        self.assertRegex(
+            self.refusal("23:50"),
+            "2026-12-27 23:50:00 CET is in the future.*'2026-12-26 23:50:00 CET'",
+        )
+        self.assertEqual(parse_time("14:00", NOW, "--until"), NOW + timedelta(hours=1))
+
+    def test_today_when_clocks_change(self) -> None:
+        """The offset is that of the time, not of now. A doubled hour is refused."""
+        noon = datetime(2026, 10, 25, 12, tzinfo=UTC)
+        self.assert_means("2026-10-24 23:30", "01:30", now=noon)
+        self.assert_means("2026-10-25 01:30", "02:30 CET", now=noon)
+        error = self.assertRaises(click.BadParameter, parse_moment, "02:30", noon)
+        self.assertIn("ambiguous", error.message)
 
     def test_fractions(self) -> None:
         """They are never rounded up, to a later state."""
@@ -161,7 +190,10 @@ class TimeTests(SynchronousTestCase):
         """Nothing is made up, and no part is ignored."""
         for text in (
             "",
-            "09:47",
+            "9:47",
+            "09:47 PM",
+            "09:47 2026",
+            "24:30",
             "2026-12-01 09:47+01:00 UTC",
             "2026-12-01 09:47 PM",
             "1798361264",

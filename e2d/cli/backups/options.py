@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from functools import wraps
 from typing import TYPE_CHECKING, Any
 
@@ -128,7 +128,8 @@ def point_options(command: Callable[..., Any]) -> Callable[..., Any]:
     decorated = click.option(
         "--time",
         metavar="TIME",
-        help="The state at this time, such as '2026-03-01 14:03:20' or '10m ago'.",
+        help="The state at this time, such as 14:03, '2026-03-01 14:03:20' or"
+        " '10m ago'.",
     )(called)
     return click.option(
         "--revision",
@@ -144,9 +145,11 @@ def parse_moment(text: str, now_at: datetime, option: str = "--time") -> datetim
         text += " ago"
     moment = parse_time(text, now_at, option)
     if moment > now_at:
-        raise click.BadParameter(
-            f"{local_time(moment)} is in the future", param_hint=option
-        )
+        problem = f"{local_time(moment)} is in the future"
+        if re.match(r"\s*\d\d:", text):  # it has no date
+            earlier = local_time(moment - timedelta(days=1))
+            problem += f"; for 24 hours earlier, write '{earlier}'"
+        raise click.BadParameter(problem, param_hint=option)
     return moment
 
 
