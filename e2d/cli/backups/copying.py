@@ -198,7 +198,7 @@ async def _newest(run: CopyRun) -> Point | None:
 
 
 def _show(run: CopyRun, point: Point | None, *, as_json: bool) -> None:
-    copied = sum(folder.copied for folder in run.folders)
+    copied = sum(folder.copied for folder in run.folders) + len(run.kept)
     at = None if point is None else point.reached_at
     text = f"copied {format_count(copied, 'object')} to {run.transfers.target.url}"
     if point is not None:

@@ -17,6 +17,9 @@ from e2d.snapshots.stores.adapters import AdaptedStore
 PAGE = 1000
 """The most objects that S3 lists at once (``MaxKeys`` of ListObjectsV2)."""
 
+MAX_CHECKED = 900
+"""How many snapshots a regular check lists. An append-only store may have millions."""
+
 _FEW_OBJECTS = 10
 """The page size, in objects, for finding one snapshot and its manifest."""
 
@@ -71,6 +74,23 @@ async def snapshots_in(
         page, after = await backups_after(store, folder, after)
         names += [stored.name for stored in page.snapshots]
     return names
+
+
+async def first_snapshots(
+    store: ISnapshotStore, folder: ClusterFolder
+) -> tuple[list[StoredSnapshot], bool]:
+    """
+    List a cluster's oldest snapshots, about `MAX_CHECKED` at most.
+
+    :return: the snapshots, and whether these are all.
+    :raises StoreError: the store did not answer.
+    """
+    found: list[StoredSnapshot] = []
+    after: str | None = ""
+    while after is not None and len(found) < MAX_CHECKED:
+        page, after = await backups_after(store, folder, after)
+        found += page.snapshots
+    return found, after is None
 
 
 async def listed_as(

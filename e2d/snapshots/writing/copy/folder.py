@@ -20,7 +20,7 @@ would keep them all.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import AbstractContextManager, contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager
 
 from attrs import define, field
 
@@ -39,6 +39,7 @@ from e2d.interfaces import ISnapshotStore, ObjectMissing, StoreError
 from e2d.model.changes import MAX_BACKLOG
 from e2d.snapshots.reading.backup_store import MAX_LISTED, BackupStore
 from e2d.snapshots.stores.listing import backups_after
+from e2d.snapshots.writing.copy.snapshots import copy_snapshot
 from e2d.snapshots.writing.copy.transfers import (
     HELD_BYTES,
     Transfers,
@@ -277,20 +278,9 @@ class FolderCopy:
                 return
 
     async def _copy_snapshot(self, name: SnapshotName) -> None:
-        transfers = self._transfers
         replace = name in self.target.damaged or name in self.target.halves
         with self.source.reading(name):
-            content, manifest = await read_manifest(self.source.store, name)
-            size = manifest.stored_bytes
-            check = snapshot_check(manifest)
-            is_there = False
-            if replace:
-                with suppress(ArchiveError, ObjectMissing):
-                    await transfers.verify(name.snapshot, check)
-                    is_there = True
-            if not is_there:
-                await transfers.copy(name.snapshot, size, check, replace=replace)
-            await transfers.write(name.manifest, content, replace=replace)
+            size = await copy_snapshot(self._transfers, name, replace=replace)
             self.target.add(name, size)
             self.copied += 1
 

@@ -24,8 +24,10 @@ from e2d.archive.names import FOUNDING_CLAIM, RESTORE_CLAIM, ClusterFolder, Snap
 from e2d.interfaces import ISnapshotStore, ObjectMissing, RemovalDenied, StoreError
 from e2d.snapshots.reading.backup_store import BackupStore
 from e2d.snapshots.reading.outline import outline_of
+from e2d.snapshots.stores.listing import listed_as
 from e2d.snapshots.stores.objects import read_document
 from e2d.snapshots.writing.copy.folder import FolderCopy, Holdings, ProgressBar
+from e2d.snapshots.writing.copy.snapshots import copy_snapshot, update_marks
 from e2d.snapshots.writing.copy.transfers import Transfers
 from e2d.support.services import for_each
 
@@ -100,6 +102,7 @@ class CopyRun:
     :ivar problems: what could not be copied, although the stores answered.
     :ivar is_first: whether the target was empty, and a new copy was begun.
     :ivar advanced: the heartbeats that were written to the target.
+    :ivar kept: the older snapshots that were copied because they are kept.
     """
 
     transfers: Transfers
@@ -110,6 +113,7 @@ class CopyRun:
     warnings: list[Problem] = field(factory=list, init=False)
     folders: list[FolderCopy] = field(factory=list, init=False)
     advanced: dict[ClusterFolder, ClusterHeartbeat] = field(factory=dict, init=False)
+    kept: list[SnapshotName] = field(factory=list, init=False)
     is_first: bool = field(default=False, init=False)
     _source: _Side = field(init=False)
     _target: _Side = field(init=False)
@@ -159,6 +163,8 @@ class CopyRun:
                 raise StoreError(self._filled(_TARGET_IS_AHEAD))
 
     async def _copy(self) -> None:
+        # First, since the target is pruned even after a failure.
+        kept = await update_marks(self.transfers, self._source.folders)
         claims = sorted(filter(self._is_due_claim, self._source.sizes))
         for name in filter(FOUNDING_CLAIM.fullmatch, claims):
             await self._copy_claim(name)
@@ -176,6 +182,17 @@ class CopyRun:
             await self._copy_claim(name)
         for copy in self.folders:
             await self._finish(copy)
+        await for_each(kept, self._copy_kept, self.transfers.at_once)
+
+    async def _copy_kept(self, name: SnapshotName) -> None:
+        """Copy a kept snapshot that the target has pruned, or was never offered."""
+        if await listed_as(self._target.store, name.folder, str(name)):
+            return
+        try:
+            await copy_snapshot(self.transfers, name, replace=True)
+            self.kept.append(name)
+        except (ArchiveError, ObjectMissing) as error:
+            self.fail(f"{self._source.store.url}: {name} was not copied: {error}")
 
     def _is_behind(self, folder: ClusterFolder) -> bool:
         return _is_later(self._source.beats.get(folder), self._target.beats.get(folder))

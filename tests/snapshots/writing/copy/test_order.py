@@ -14,12 +14,13 @@ from tests.simulation.changed import load_changed
 from tests.snapshots.writing.copy.copied import Copied
 
 FOLDER = "snapshots.writing.copy.folder"
+SNAPSHOTS = "snapshots.writing.copy.snapshots"
 RUN = "snapshots.writing.copy.run"
 SMALL_BATCHES = (FOLDER, "size > HELD_BYTES", "size > 3000")
 
 MUTANTS = {
     "the manifest comes first": (
-        FOLDER,
+        SNAPSHOTS,
         "is_there = False\n",
         "is_there = await transfers.write(name.manifest, content, replace=False)\n",
     ),
@@ -50,7 +51,7 @@ MUTANTS = {
 
 def edited(*edits):
     """`CopyRun`, with these replacements in its code."""
-    names = [FOLDER, RUN]
+    names = [SNAPSHOTS, FOLDER, RUN]
     return load_changed("copy", names, edits, names)[RUN].CopyRun
 
 
