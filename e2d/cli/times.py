@@ -74,10 +74,8 @@ def _read(text: str, now_at: datetime) -> datetime:
     parts = _TIME.fullmatch(text)
     assert parts is not None
     readings: set[datetime] = set()
-    if written_date := parts["date"] + (parts["year"] or ""):
-        days = _days(written_date, now_at.date())
-    else:
-        days = [_today(parts, now_at)]
+    written_date = parts["date"] + (parts["year"] or "")
+    days = _days(written_date or _today(parts, now_at).isoformat(), now_at.date())
     weekday = parts["weekday"] and parts["weekday"].title()
     if not (matching := [day for day in days if weekday in (None, f"{day:%a}")]):
         raise _Unclear(f"has the wrong weekday: {days[0]} is a {days[0]:%A}")
