@@ -30,11 +30,18 @@ class PruneTests(StoreCase):
         words = ["snapshot", "prune", "-c", "-", *options]
         done = CliRunner().invoke(program, words, KEEP_ONE, catch_exceptions=False)
         self.assertEqual(done.exit_code, exit_code, done.output)
+        self.output = done.stdout
         return list(self.log.saving.names())
 
     def test_unconfirmed(self) -> None:
         """Without ``--yes`` or a terminal, all snapshots stay."""
         self.assertCountEqual(self.kept(exit_code=2), [self.snapshot, self.newer])
+
+    def test_dry_run(self) -> None:
+        """It names the expired snapshot, and leaves it even with ``--yes``."""
+        kept = self.kept("--dry-run", "--yes", exit_code=0)
+        self.assertCountEqual(kept, [self.snapshot, self.newer])
+        self.assertRegex(self.output, f"^{self.snapshot.version} .*\nwould remove 1 ")
 
     def test_confirmed(self) -> None:
         """With ``--yes``, the configured retention applies."""

@@ -3,8 +3,8 @@ Deletes many objects of S3 by one request.
 
 https://docs.aws.amazon.com/AmazonS3/latest/API/API_DeleteObjects.html
 
-Only merged objects of the change log are deleted so. Expired backups are deleted one by
-one, because their order matters.
+Only merged objects of the change log, and the log of a replaced generation, are deleted
+so. Expired backups are deleted one by one, because their order matters.
 """
 
 from __future__ import annotations
