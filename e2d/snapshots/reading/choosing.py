@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from datetime import datetime
@@ -40,6 +41,7 @@ from e2d.snapshots.reading.backup_store import BackupStore, StoredFile
 from e2d.snapshots.reading.change_log import LogReader
 from e2d.snapshots.reading.contents import answer, contents_of
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
+from e2d.snapshots.reading.marks import NAME_PATTERN, MarkCheck, marks_named
 from e2d.snapshots.reading.outline import catalogue_in, outline_of
 from e2d.snapshots.reading.protection import (
     Warn,
@@ -303,13 +305,13 @@ class BackupChooser:
         """
         Find the backup that an operator has named.
 
-        :param version: see `Catalogue.matching`; or ``original`` for Go e2d's snapshot.
+        :param version: see `find`; or ``original`` for Go e2d's snapshot.
             None for the newest backup or, if there is none, Go e2d's.
         :raises ArchiveError: there is none, or it is not clear which one is meant.
         :raises StoreError: the store did not answer.
         """
         if version and version != ORIGINAL:
-            return await self.named(str(await self._find(version)))
+            return await self.named(str(await self.find(version)))
         catalogue = await catalogue_in(self.store)
         may_be_original = version == ORIGINAL or (
             version is None and not catalogue.snapshots
@@ -321,18 +323,39 @@ class BackupChooser:
         histories = Histories(self.contents(catalogue))
         return await self.named(str(await answer(histories.newest_snapshot)))
 
-    async def _find(self, version: str) -> SnapshotName:
-        """Search the whole store for the one snapshot that matches a version."""
+    async def find(self, version: str) -> SnapshotName:
+        """
+        Search the whole store for the one snapshot that an operator has named.
+
+        :param version: the name in its mark, or see `Catalogue.matching`.
+        """
         found: list[SnapshotName] = []
-        async for catalogue in all_catalogues(self.store):
-            found += catalogue.matching(version)
+        if re.fullmatch(NAME_PATTERN, version):
+            found = await self._with_name(version)
+        else:
+            async for catalogue in all_catalogues(self.store):
+                found += catalogue.matching(version)
         if not found:
             raise ArchiveError(filled(_NOT_FOUND, {"version": ascii(version)}))
         if len(found) > 1:
             raise ArchiveError(
-                f"{version!a} matches {len(found)} snapshots: give the full name"
+                f"{version!a} matches {len(found)} snapshots: give the full name, such"
+                f" as {max(found)}"
             )
         return found[0]
+
+    async def _with_name(self, name: str) -> list[SnapshotName]:
+        """A name needs a signature too, or anybody could point it at older data."""
+        marks = await marks_named(self.store, name)
+        if not self._needs_signature:
+            return [mark.snapshot for mark in marks]
+        check = MarkCheck(lambda: self.keys, self._run_in_pool)
+        signed = [mark.snapshot for mark in marks if not await check.doubt(mark)]
+        if marks and not signed:
+            version = marks[0].snapshot.version
+            reason = f"no key of this node has signed that {version} is named {name}"
+            raise KeyMissing(reason, to_check=True)
+        return signed
 
     async def named(self, full_name: str) -> Backup:
         """

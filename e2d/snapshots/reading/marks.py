@@ -1,8 +1,8 @@
 """
 The *mark* beside a snapshot that a person has saved, named or kept.
 
-A mark is a signed JSON object of its own, since ``rekey`` of e2d 1.6 drops unknown
-fields of a manifest, and a copy never reads a manifest twice.
+A mark is a signed JSON object of its own, since it changes later, and a copy never
+reads a manifest twice.
 
 Note [The end of a keep]
 ------------------------
@@ -30,8 +30,10 @@ from e2d.formats import fields as check
 from e2d.interfaces import ISnapshotStore, ObjectMissing
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from e2d.snapshots.reading.protection import require_signature
+from e2d.snapshots.stores.listing import all_catalogues
 from e2d.snapshots.stores.objects import read_document
 from e2d.support.files import RunInPool
+from e2d.support.services import for_each
 
 FOREVER = datetime.max.replace(tzinfo=UTC)
 """The end of a keep that has none."""
@@ -40,6 +42,7 @@ NAME_PATTERN = r"(?![0-9a-f]{8}$|(?:latest|original)$)[A-Za-z][-A-Za-z0-9_]{0,62
 """Matches a snapshot's name. It looks like no version, option, path or file name."""
 
 _FORMAT = 1
+_READS_AT_ONCE = 8
 
 _LONGEST_DOUBT = timedelta(days=7)
 """How long a clock must have run after a jump before its date ends a keep."""
@@ -141,6 +144,24 @@ async def read_mark(store: ISnapshotStore, snapshot: SnapshotName) -> Mark | Non
         return Mark.decode(snapshot, await read_document(store, snapshot.mark))
     except ObjectMissing:
         return None
+
+
+async def marks_named(store: ISnapshotStore, name: str) -> list[Mark]:
+    """
+    Find the marks that give this name to a snapshot of the store.
+
+    :raises StoreError: the store did not answer.
+    """
+    found = []
+
+    async def read(snapshot: SnapshotName) -> None:
+        if (mark := await read_mark(store, snapshot)) and mark.name == name:
+            found.append(mark)
+
+    async for page in all_catalogues(store):
+        marked = [stored.name for stored in page.snapshots if stored.is_marked]
+        await for_each(marked, read, _READS_AT_ONCE)
+    return found
 
 
 @frozen

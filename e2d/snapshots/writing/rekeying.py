@@ -16,7 +16,7 @@ from typing import IO
 from attrs import evolve, frozen
 
 from e2d.archive.change_log import LogName, LogObject
-from e2d.archive.errors import ArchiveError
+from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.archive.manifest import (
     MAX_MANIFEST_BYTES,
     Manifest,
@@ -38,8 +38,9 @@ from e2d.snapshots.reading.backup_store import BackupStore
 from e2d.snapshots.reading.change_log import LogReader
 from e2d.snapshots.reading.choosing import BackupChooser
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
+from e2d.snapshots.reading.marks import Mark, read_mark
 from e2d.snapshots.reading.outline import outline_of
-from e2d.snapshots.reading.protection import examine
+from e2d.snapshots.reading.protection import examine, require_signature
 from e2d.snapshots.stores.listing import all_catalogues
 from e2d.snapshots.stores.objects import completing, keys_in, pieces_of, read_document
 from e2d.snapshots.stores.read_ahead import BYTES_PER_CALL
@@ -217,7 +218,7 @@ class Rekeyer:
 
     async def rekey(self, name: SnapshotName, *, confirmed: bool = True) -> bool:
         """
-        Encrypt a snapshot's data key for the configured keys, and sign its manifest.
+        Encrypt a snapshot's data key for the configured keys, and sign it and its mark.
 
         :param confirmed: whether it may be signed even if it is unsigned.
         :return: False if the snapshot gets no signature and is not encrypted for any
@@ -243,7 +244,24 @@ class Rekeyer:
             except ArchiveError as error:
                 raise error.about(name.version) from None
         await self._write_manifest(name, manifest)
+        if mark := await read_mark(self._store, name):
+            await self._sign_mark(mark, confirmed=confirmed)
         return wraps or self._signs(manifest.keys) or not self._keys.recipients
+
+    async def _sign_mark(self, mark: Mark, *, confirmed: bool) -> None:
+        """Sign a mark again. A forged one would then release a kept snapshot."""
+        subject = f"the mark of {mark.snapshot.version}"
+        if mark.damage:
+            raise ArchiveError(f"{subject} is unreadable: {mark.damage}")
+        try:
+            require_signature(mark.document, mark.wrapped, self._keys)
+        except KeyMissing as error:
+            if self._keys.signs and not self._allow_unsigned:
+                raise error.about(subject) from None
+            if self._keys.signs and not confirmed:
+                raise _Unconfirmed from None
+        renewed = evolve(mark, serial=mark.serial + 1).encode(self._keys)
+        await self._store.write(mark.snapshot.mark, renewed)
 
     async def _write_manifest(self, name: SnapshotName, manifest: Manifest) -> None:
         keys = self._keys
