@@ -16,6 +16,7 @@ from twisted.logger import Logger
 from e2d.advice.problem import Problem
 from e2d.agent.client import AgentClient
 from e2d.etcd.client.errors import UnreadableMetrics
+from e2d.etcd.process.upgrades import WITHOUT_V2
 from e2d.etcd.process.versions import LINES
 from e2d.interfaces import EtcdUnavailable, ILoop
 from e2d.model.codes import Code
@@ -29,9 +30,6 @@ V2_SECONDS = 60.0
 
 _RETRY_SECONDS = 0.5
 _ANSWER_SECONDS = 10.0
-
-_WITHOUT_V2 = (3, 6)
-"""The first version of etcd that has no ``--enable-v2``: see its CHANGELOG-3.6."""
 
 _VALUE = b'"value":'
 """A key has this field, and a directory does not: ``NodeExtern`` in etcd's v2store."""
@@ -60,7 +58,7 @@ def version_problem(version: str) -> Problem | None:
 
 
 def _may_have_v2(version: str) -> bool:
-    return (parse_line(version) or _WITHOUT_V2) < _WITHOUT_V2
+    return (parse_line(version) or WITHOUT_V2) < WITHOUT_V2
 
 
 async def v2_problem(

@@ -27,9 +27,10 @@ from __future__ import annotations
 import json
 import os
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from functools import lru_cache
+from math import inf
 
 from attrs import define, evolve, field, frozen
 
@@ -72,7 +73,7 @@ Etcd makes a Raft snapshot after 10,000 entries, or 100,000 if e2d did not set t
 3.4 or 3.5. It reads all of the WAL after that snapshot itself.
 """
 
-_MAXIMUM_SNAPSHOT_BYTES = 4 << 20
+MAXIMUM_SNAPSHOT_BYTES = 4 << 20
 """
 The largest Raft snapshot file that is read, in bytes.
 
@@ -222,7 +223,7 @@ def read_v2_content(path: str, *, read_log: bool) -> V2Content:
     members = False
     try:
         saved = newest_snapshot_membership(os.path.join(os.path.dirname(path), "snap"))
-        keys = saved is not None and saved.has_v2_keys
+        keys = saved is not None and _has_v2_keys(saved.v2_root)
         if read_log:
             entries = _entries(path, 0 if saved is None else saved.index)
             clients = entries.has_v2_clients
@@ -235,6 +236,17 @@ def read_v2_content(path: str, *, read_log: bool) -> V2Content:
         unread = str(error) if read_log else None
         return V2Content(keys=keys, client_requests=clients, unread=unread)
     return V2Content(keys=keys, client_requests=clients, member_requests=members)
+
+
+def read_v2_requests(path: str, after: int, apply: Callable[[bytes], None]) -> None:
+    """
+    Pass on each request of a v2 client in the WAL, however long that is. Blocks.
+
+    :param path: the path of ``member/wal``.
+    :param after: the Raft index after which the search begins.
+    :raises WalError: the WAL cannot be read.
+    """
+    _entries(path, after, inf, apply)
 
 
 @define(eq=False, repr=False)
@@ -317,10 +329,13 @@ def _json_object(value: int | bytes | None) -> _Object:
 
 
 def _entries(
-    path: str, after: int, limit_bytes: float | None = None
+    path: str,
+    after: int,
+    limit_bytes: float | None = None,
+    on_v2_request: Callable[[bytes], None] = lambda _request: None,
 ) -> _MembershipEntries:
     """Collect the WAL's entries about members whose index is above ``after``."""
-    entries = _MembershipEntries(after, limit_bytes or MAXIMUM_LOG_BYTES)
+    entries = _MembershipEntries(after, limit_bytes or MAXIMUM_LOG_BYTES, on_v2_request)
     for file in _files_after(log_files(path), after):
         with opened(file) as descriptor:
             for block in read_blocks(descriptor):
@@ -366,6 +381,7 @@ class _MembershipEntries:
 
     _after: int
     _limit_bytes: float
+    _on_v2_request: Callable[[bytes], None]
     has_v2_clients: bool = field(default=False, init=False)
     _found: list[_Entry] = field(factory=list, init=False)
     _term: int = field(default=0, init=False)
@@ -423,6 +439,7 @@ class _MembershipEntries:
             return
         if matched_group == "client":
             self.has_v2_clients = True
+            self._on_v2_request(bytes_value(values.get(4)))
             return
         if len(self._found) >= _MAXIMUM_CHANGES:
             raise WalError("the WAL has too many membership changes to read")
@@ -454,11 +471,12 @@ class SnapshotMembership:
     The member list in a Raft snapshot.
 
     :param index: the Raft index of the snapshot.
+    :param v2_root: the root node of etcd's v2 store, as parsed JSON.
     """
 
     index: int
     members: Mapping[MemberID, EtcdMember]
-    has_v2_keys: bool
+    v2_root: object = field(repr=False)
 
 
 def newest_snapshot_membership(path: str) -> SnapshotMembership | None:
@@ -487,7 +505,7 @@ def newest_snapshot_membership(path: str) -> SnapshotMembership | None:
 
 def _read_snapshot(path: str) -> SnapshotMembership:
     try:
-        content = read_file(path, _MAXIMUM_SNAPSHOT_BYTES)
+        content = read_file(path, MAXIMUM_SNAPSHOT_BYTES)
     except ValueError as error:
         raise WalError(str(error)) from error
     try:
@@ -512,7 +530,7 @@ def _parse_snapshot(content: bytes) -> SnapshotMembership:
     return SnapshotMembership(
         index=integer_field(dict(protobuf_fields(bytes_value(inner.get(2)))), 2),
         members=members,
-        has_v2_keys=_has_v2_keys(root),
+        v2_root=root,
     )
 
 
@@ -522,23 +540,24 @@ def _has_v2_keys(root: object) -> bool:
 
     Like IsMetaStoreOnly of etcd 3.6, this ignores names that begin with _.
     """
-    folders = [_child_node(root, "1"), *_children(_child_node(root, "2")).values()]
+    folders = [_child_node(root, "1"), *v2_children(_child_node(root, "2")).values()]
     return any(
-        not name.startswith("_") for folder in folders for name in _children(folder)
+        not name.startswith("_") for folder in folders for name in v2_children(folder)
     )
 
 
-def _children(node: object) -> _Object:
+def v2_children(node: object) -> _Object:
+    """The nodes in a directory of etcd's v2 store, by name."""
     children = node.get("Children") if isinstance(node, dict) else None
     return children if isinstance(children, dict) else {}
 
 
 def _child_node(node: object, name: str) -> object:
-    return _children(node).get(name)
+    return v2_children(node).get(name)
 
 
 def _members_in_store(node: object) -> Iterator[tuple[MemberID, EtcdMember]]:
-    children = _children(node)
+    children = v2_children(node)
     if len(children) > _MAXIMUM_MEMBERS:
         return
     for child in children.values():

@@ -63,6 +63,7 @@ from e2d.etcd.process.upgrades import (
     unchecked_problem,
     upgrade_problem,
 )
+from e2d.etcd.process.v2_keys import takeover_problem
 from e2d.etcd.process.versions import (
     is_supported,
     password_refusal,
@@ -93,6 +94,13 @@ _OOM_SCORE_INCREASE = 100
 def log_path(data_dir: str) -> str:
     """The path of etcd's log: ``<dataDir>/e2d/etcd.log``."""
     return os.path.join(data_dir, "e2d", "etcd.log")
+
+
+def _check_takeover(data_dir: str, command: Sequence[str]) -> None:
+    """Check data on which e2d never started etcd, since it has no log. Blocks."""
+    is_new = not os.path.exists(log_path(data_dir))
+    if is_new and (problem := takeover_problem(data_dir, command)):
+        raise LaunchFailed(problem)
 
 
 def _read_cas(path: str) -> TrustedCAs | None:
@@ -467,6 +475,7 @@ class Launcher:
         command = await self._checked_command(
             binary, start, written, restricts_peers=restricts
         )
+        await self._run_in_pool(lambda: _check_takeover(settings.data_dir, command))
         if unchecked is not None:  # a refusal would keep a member down for a doubt
             self._log.warn("{reason}; starting it anyway", reason=unchecked.message)
         tls = settings.peer_tls or settings.client_tls

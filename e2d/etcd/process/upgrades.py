@@ -65,6 +65,9 @@ The etcd release that all members need before an upgrade from each minor version
 For 3.6, see https://etcd.io/docs/v3.7/upgrades/upgrade_3_7/.
 """
 
+WITHOUT_V2: MinorVersion = (3, 6)
+"""The first version of etcd that has no ``--enable-v2``: see its CHANGELOG-3.6."""
+
 _DOWNGRADE_FLAG = "next-cluster-version-compatible"
 _SKIP_V2_CHECK = "write-only-skip-check"
 
@@ -231,7 +234,7 @@ def _v2_problem(
     version: EtcdVersion, data: DataFormat, flags: Sequence[str]
 ) -> ChildProblem | None:
     """A problem if the data has v2 API keys or requests that this etcd refuses."""
-    clients = data.v2.client_requests and version.line >= (3, 6)
+    clients = data.v2.client_requests and version.line >= WITHOUT_V2
     if clients or (data.v2.member_requests and panics_on_v2_member_requests(version)):
         reader = (data.cluster_version or (3, 5)) if clients else (3, 6)
         return version_problem(
@@ -240,14 +243,18 @@ def _v2_problem(
             f"run etcd {line_text(reader)} here first, once with etcd.extraArgs"
             " {snapshot-count: 1}, so that etcd no longer needs to read those requests",
         )
-    checks_keys = not any(flag.endswith(_SKIP_V2_CHECK) for flag in flags)
-    if data.v2.keys and version.line == (3, 6) and checks_keys:
+    if data.v2.keys and version.line == (3, 6) and not gives_up_v2_keys(flags):
         return version_problem(
             f"the data contains v2 API keys or users, which etcd {version} refuses",
             "if they are no longer needed, set etcd.extraArgs"
             f" {{v2-deprecation: {_SKIP_V2_CHECK}}} on every member",
         )
     return None
+
+
+def gives_up_v2_keys(flags: Sequence[str]) -> bool:
+    """Whether the operator has told etcd that its v2 keys are no longer needed."""
+    return any(flag.endswith(_SKIP_V2_CHECK) for flag in flags)
 
 
 def newer_line_needed(

@@ -43,6 +43,7 @@ class BareEtcd:
     name: str = "n1"
     token: str = "f1"
     state: str = "new"
+    flags: tuple[str, ...] = ()
     port: int = field(factory=lambda: free_block(2), init=False)
     process: subprocess.Popen[bytes] | None = field(default=None, init=False)
 
@@ -63,6 +64,7 @@ class BareEtcd:
                     f"--initial-cluster={self.name}={peer}",
                     f"--initial-cluster-token={self.token}",
                     f"--initial-cluster-state={self.state}",
+                    *self.flags,
                 ],
                 stdout=log,
                 stderr=log,
