@@ -51,7 +51,9 @@ _VARINT_GOES_ON = bytes(range(0x80, 0x100))
 _REVISION_BYTES = 8
 _TOMBSTONE_BYTES = 18
 _MAX_META_KEYS = 100
-_COMPACTIONS = (b"scheduledCompactRev", b"finishedCompactRev")
+
+COMPACTIONS = (b"scheduledCompactRev", b"finishedCompactRev")
+"""The keys in the bucket ``meta`` that have the revision of the last compaction."""
 
 type KeyedRow = tuple[bytes, bytes, bytes]
 """A change in the history: etcd's key, its `REVISION_KEY`, and the ``KeyValue``."""
@@ -274,5 +276,5 @@ def changes_in(database: Database, containing: bytes) -> Iterator[Change]:
 def compacted_revision(database: Database) -> int:
     """The oldest revision whose state is in a database; it has all changes after it."""
     meta = dict(islice(database.pairs(b"meta"), _MAX_META_KEYS))
-    values = (meta.get(key, b"") for key in _COMPACTIONS)
+    values = (meta.get(key, b"") for key in COMPACTIONS)
     return max(int.from_bytes(value[:_REVISION_BYTES], "big") for value in values)

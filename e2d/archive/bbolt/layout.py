@@ -18,6 +18,9 @@ from attrs import frozen
 PAGE = struct.Struct("<QHHI")
 """A page's header: its number, flags, count of elements, and overflow pages."""
 
+FIRST_PAGE = 2
+"""The number of the first page after the two meta pages."""
+
 BRANCH_PAGE = 0x01
 LEAF_PAGE = 0x02
 META_PAGE = 0x04

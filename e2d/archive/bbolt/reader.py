@@ -20,6 +20,7 @@ from e2d.archive.bbolt.layout import (
     BRANCH_PAGE,
     BUCKET,
     BUCKET_VALUE,
+    FIRST_PAGE,
     LARGE_PAGE_BYTES,
     LEAF_ELEMENT,
     LEAF_PAGE,
@@ -29,8 +30,6 @@ from e2d.archive.bbolt.layout import (
     Meta,
     parse_meta,
 )
-
-_FIRST_PAGE = 2  # after the two meta pages
 
 _MAXIMUM_DEPTH = 16
 """
@@ -198,7 +197,7 @@ class Database:
     def _page(self, number: int) -> bytes:
         """Read a page together with its overflow pages."""
         size = self.meta.page_size
-        if not _FIRST_PAGE <= number < self.meta.page_count:
+        if not FIRST_PAGE <= number < self.meta.page_count:
             raise BboltError(f"database page {number} is out of bounds")
         self._pages_left -= 1
         if self._pages_left < 0:

@@ -20,6 +20,7 @@ from e2d.archive.bbolt.layout import (
     BRANCH_PAGE,
     BUCKET,
     BUCKET_VALUE,
+    FIRST_PAGE,
     LEAF_ELEMENT,
     LEAF_PAGE,
     NO_FREELIST,
@@ -107,7 +108,7 @@ class Tree:
 @define(eq=False)
 class BboltWriter:
     """
-    A write transaction on a bbolt file, created by `open_for_writing`.
+    A write transaction on a bbolt file, from `open_for_writing` or `create_like`.
 
     Nothing takes effect before `commit`.
 
@@ -218,11 +219,32 @@ def open_for_writing(
         file.seek(at)
         return file.read(size)
 
+    old = open_database(read, whole=True)
+    return BboltWriter(old, _writing(file, grows), old.buckets(), old.meta.page_count)
+
+
+def create_like(
+    old: Database, file: BinaryIO, grows: Callable[[int], object]
+) -> BboltWriter:
+    """
+    Begin a new bbolt file with the page size and the buckets of another, all empty.
+
+    No page of the other file is copied.
+
+    :param file: an empty file.
+    :param grows: as for `open_for_writing`.
+    """
+    writer = BboltWriter(old, _writing(file, grows), {}, FIRST_PAGE)
+    for name in old.buckets():
+        writer.replace(name)
+    return writer
+
+
+def _writing(file: BinaryIO, grows: Callable[[int], object]) -> Write:
     def write(at: int, data: bytes) -> None:
         if at + len(data) > file.seek(0, SEEK_END):
             grows(at + len(data))
         file.seek(at)
         file.write(data)
 
-    old = open_database(read, whole=True)
-    return BboltWriter(old, write, old.buckets(), old.meta.page_count)
+    return write
