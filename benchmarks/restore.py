@@ -65,11 +65,12 @@ COMMANDS = {
     "to-dir": "restore --to-dir out -c agent.yaml --member n1 --initial-cluster "
     + ",".join(f"n{number}=http://127.0.0.1:{number}" for number in (1, 2, 3)),
     "fetch": "fetch --output out/db -c e2d.yaml",
+    "fetch-chosen": "fetch --prefix / --output out/db -c e2d.yaml",
     "drill": "verify --drill -c e2d.yaml",
     "agent-drill": "verify --drill -c agent.yaml",
 }
 NODE, SERVING = "node", "script and etcd"
-PEERS = dict.fromkeys(("to-dir", "fetch"), "script")
+PEERS = dict.fromkeys(("to-dir", "fetch", "fetch-chosen"), "script")
 PEERS |= dict.fromkeys(("drill", "agent-drill", NODE), SERVING)
 SMALL_VALUE_BYTES = 200
 PUTS_AT_ONCE = 125
@@ -172,6 +173,7 @@ def contenders(
         else partial(command, [*program(side), "snapshot", *COMMANDS[name].split()])
         for name in names
         for side in sides
+        if (name, side) != ("fetch-chosen", OLD)
     }
 
 
@@ -193,7 +195,7 @@ def measure(
         memory = max(run["megabytes"] for run in taken[name, NEW])
         old = seconds.get((name, OLD))
         print(
-            f"{name:12}{new:6.1f} s, {memory} MB: {new / peer:.2f} times the"
+            f"{name:13}{new:6.1f} s, {memory} MB: {new / peer:.2f} times the"
             f" {PEERS[name]} ({peer:.1f} s)"
             + (f", and {new / old:.2f} times {OLD} ({old:.1f} s)" if old else "")
         )

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
 import click
-from attrs import evolve
+from attrs import asdict, evolve
 
 from e2d.archive.errors import KeyMissing
 from e2d.cli.backups.access import (
@@ -31,8 +32,10 @@ from e2d.cli.backups.output import (
     progress_bar,
 )
 from e2d.cli.config import json_option
+from e2d.cli.key_access import key_of
 from e2d.cli.options import path_option
 from e2d.cli.terminal import (
+    Failed,
     print_json,
     print_lines,
     print_result,
@@ -43,7 +46,7 @@ from e2d.snapshots.reading.choosing import Backup
 from e2d.snapshots.reading.drill_marks import read_marks
 from e2d.snapshots.reading.encryption_keys import load_keys
 from e2d.snapshots.restoring.fetching import SnapshotFetcher
-from e2d.status.text import printable
+from e2d.status.text import format_count, printable
 from e2d.support.files import require_room_beside
 
 if TYPE_CHECKING:
@@ -157,6 +160,18 @@ def verify(
 @click.command()
 @version_argument
 @path_option("--output", required=True, help="Where to write it.")
+@click.option(
+    "--prefix",
+    metavar="P",
+    multiple=True,
+    help="Only the keys that begin with P. May be repeated.",
+)
+@click.option(
+    "--exclude",
+    metavar="P",
+    multiple=True,
+    help="Leave out the keys that begin with P. May be repeated.",
+)
 @store_config_option
 @json_option
 @key_options
@@ -167,6 +182,8 @@ def fetch(
     output: str,
     config: str | None,
     *,
+    prefix: Sequence[str],
+    exclude: Sequence[str],
     as_json: bool,
     opening: KeyOptions,
     wanted: Wanted,
@@ -180,27 +197,58 @@ def fetch(
     snapshot, with all later changes in the change log.
 
     The snapshot is checked on the way. The output only appears once it is complete.
+
+    With --prefix or --exclude, the file has only the current values of the chosen keys,
+    with their leases: no history, users, roles or keys of e2d. Each of these options
+    must match a key.
     """
 
-    async def get(
+    def require_room(size: int = 0) -> None:
+        directory = os.path.dirname(output) or os.curdir
+        require_room_beside(configuration.data_dir, directory, size)
+
+    async def get_all(
         _pool: SnapshotThreads, fetcher: SnapshotFetcher, backup: Backup
-    ) -> Revision:
+    ) -> dict[str, int]:
         def grown(done: int) -> None:
-            require_room_beside(configuration.data_dir, directory, max(0, size - done))
+            require_room(max(0, size - done))
             progress(done)
 
         size = _snapshot_bytes(backup)
-        directory = os.path.dirname(output) or os.curdir
         with progress_bar("fetching", size) as progress:
-            return await fetcher.fetch(backup, output, grown)
+            return {"revision": await fetcher.fetch(backup, output, grown)}
 
+    async def get_chosen(
+        pool: SnapshotThreads, fetcher: SnapshotFetcher, backup: Backup
+    ) -> dict[str, int]:
+        from e2d.undo.extracting import ChosenKeys, Extractor
+        from e2d.undo.temporary_files import UndoError
+
+        extractor = Extractor(
+            run_in_pool=pool.run,
+            fetcher=fetcher,
+            chosen=ChosenKeys(prefixes or (b"",), excluded),
+            progress_bar=progress_bar,
+            require_room=require_room,
+        )
+        try:
+            return asdict(await extractor.fetch(backup, output))
+        except UndoError as error:
+            raise Failed(str(error)) from None
+
+    prefixes = tuple(key_of("--prefix", text) for text in prefix)
+    excluded = tuple(key_of("--exclude", text) for text in exclude)
+    get = get_chosen if prefix or exclude else get_all
     configuration = configuration_or_default(config, needs.OPEN, version)
     require_working_memory()
-    backup, revision = with_backup(
+    backup, written = with_backup(
         version, configuration, opening, get, wanted, store_as_of
     )
-    document = {"version": backup.title, "revision": revision, "output": output}
-    text = f"{printable(output)}: {printable(backup.title)}, revision {revision}"
+    document = {"version": backup.title, **written, "output": output}
+    text = printable(f"{output}: {backup.title}, revision {written['revision']}")
+    if get is get_chosen:
+        text += f", {format_count(written['keys'], 'key')}"
+        text += f", {written['excluded']} excluded" if exclude else ""
     print_result(document, text, as_json=as_json)
 
 

@@ -55,38 +55,14 @@ class SnapshotFetcher(BackupChooser):
         """
         Write the snapshot of a backup to a file, and check it as `verify` does.
 
-        The file only appears once it is complete. It has the time of the snapshot.
+        See `output_file` for the file.
 
         :param progress: also counts the bytes that the change log adds.
         :raises StoreError: the backup could not be read, or the file not be written.
         """
-        if os.path.lexists(output):
-            raise StoreError(
-                f"{output}: the file already exists: choose another output file"
-            )
-        directory, base = os.path.split(output)
-        if not base:
-            raise StoreError(
-                f"{output!a} is not a file name: give the path of the file to write"
-            )
-        if not os.path.isdir(directory or os.curdir):
-            raise StoreError(
-                f"{directory}: there is no such directory: create it first"
-            )
-        try:
-            with new_file(output) as file:
-                write = self.write if backup.up_to is None else self._write_checksummed
-                revision = await write(backup, file, progress)
-                file.flush()
-                if backup.manifest is not None and backup.up_to is None:
-                    with suppress(OSError):  # not every file system allows it
-                        taken = backup.manifest.taken_at.timestamp()
-                        os.utime(file.fileno(), (taken, taken))
-        except OSError as error:
-            # Do not mention the temporary file in the message.
-            without_path = OSError(error.errno, error.strerror)
-            raise StoreError(explain_error(without_path, output, "write")) from None
-        return revision
+        write = self.write if backup.up_to is None else self._write_checksummed
+        with output_file(backup, output) as file:
+            return await write(backup, file, progress)
 
     async def fetch_unsynced(
         self, backup: Backup, output: str, progress: Callable[[int], None]
@@ -141,7 +117,7 @@ class SnapshotFetcher(BackupChooser):
     ) -> Revision:
         """As `write`, with a new checksum. The old one is checked at the same time."""
         opened = await self._unpack(backup, file.write, progress, checksum=False)
-        with _as_damage(backup):
+        with as_damage(backup):
             check = await self._run_in_pool(partial(_later_check, backup, file))
         try:
             revision = await self._replay(backup, file, opened.revision, progress)
@@ -160,7 +136,7 @@ class SnapshotFetcher(BackupChooser):
     ) -> Revision:
         if backup.up_to is None or backup.folder is None:
             return revision
-        with _as_damage(backup):
+        with as_damage(backup):
             writer = await self._run_in_pool(partial(open_for_writing, file, progress))
             replay = await self._run_in_pool(
                 partial(Replay, writer, revision, backup.up_to)
@@ -171,7 +147,47 @@ class SnapshotFetcher(BackupChooser):
 
 
 @contextmanager
-def _as_damage(backup: Backup) -> Iterator[None]:
+def output_file(backup: Backup, output: str) -> Iterator[BinaryIO]:
+    """
+    Open the file to which a backup is fetched.
+
+    It only appears once the block has succeeded. It has the time of the snapshot.
+
+    :raises StoreError: the file could not be written.
+    """
+    if output in {"-", "/dev/stdout"}:
+        raise StoreError(
+            "a snapshot is only whole once it is checked, so it is not written to"
+            " standard output: give the path of a new file"
+        )
+    if os.path.lexists(output):
+        raise StoreError(
+            f"{output}: the file already exists: choose another output file"
+        )
+    directory, base = os.path.split(output)
+    if not base:
+        raise StoreError(
+            f"{output!a} is not a file name: give the path of the file to write"
+        )
+    if not os.path.isdir(directory or os.curdir):
+        raise StoreError(f"{directory}: there is no such directory: create it first")
+    try:
+        with new_file(output) as file:
+            yield file
+            file.flush()
+            if backup.manifest is not None and backup.up_to is None:
+                with suppress(OSError):  # not every file system allows it
+                    taken = backup.manifest.taken_at.timestamp()
+                    os.utime(file.fileno(), (taken, taken))
+    except OSError as error:
+        # Do not mention the temporary file in the message.
+        without_path = OSError(error.errno, error.strerror)
+        raise StoreError(explain_error(without_path, output, "write")) from None
+
+
+@contextmanager
+def as_damage(backup: Backup) -> Iterator[None]:
+    """Report a `BboltError` as damage to a backup's snapshot."""
     try:
         yield
     except BboltError as error:
