@@ -153,7 +153,9 @@ def restore(
             fetcher=fetcher,
             backup=backup,
             origin=origin,
-            clients=await describe_clients(loaded.configuration, pool, fetcher, backup),
+            clients=await describe_clients(
+                loaded.configuration, pool, fetcher, backup, path
+            ),
             fetches_itself=backup.copied or bool(opening.files) or opening.unsigned,
             options=options,
         ).run(config)

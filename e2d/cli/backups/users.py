@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Container, Iterator, Mapping
+from contextlib import suppress
 from functools import partial
 from typing import BinaryIO
 
@@ -26,10 +27,12 @@ from e2d.cli.backups.logins import (
     stale_files,
 )
 from e2d.cli.backups.output import progress_bar
+from e2d.cli.terminal import Failed
 from e2d.cluster.wording import list_names
 from e2d.config.configuration import Configuration
-from e2d.etcd.client.access import declared_logins
+from e2d.etcd.client.access import declared_logins, etcd_login
 from e2d.etcd.client.building import make_client
+from e2d.etcd.data.database import read_auth_enabled
 from e2d.interfaces import (
     EtcdError,
     EtcdUnavailable,
@@ -47,12 +50,16 @@ async def describe_clients(
     pool: SnapshotThreads,
     fetcher: SnapshotFetcher,
     backup: Backup,
+    path: str | None,
 ) -> list[str]:
     """
     Describe how a restore would change etcd's users, roles and authentication, and
     what it means for Kubernetes and Patroni.
 
     An error becomes one of the lines, since it does not prevent the restore.
+
+    :param path: the backup's file; None if it is in the store.
+    :raises Failed: a file of chosen keys would switch authentication off.
     """
     auth = None if backup.manifest is None else backup.manifest.auth
     lines = []
@@ -91,10 +98,36 @@ async def describe_clients(
         lines.append(f"WARNING: cannot read the snapshot's users and roles: {error}")
     finally:
         await client.close()
+    await pool.run(partial(_refuse_to_open, configuration, auth, path))
     lines = lines or [f"{'Other users' if own else 'Users'} and roles stay the same."]
     lines = [*preview_lines(Applications(kubernetes, patroni)), *lines]
     warnings += stale_files(configuration, current) if current else []
     return [*lines, _describe_auth(configuration, current, auth), *warnings]
+
+
+def _refuse_to_open(
+    configuration: Configuration, auth: AuthState | None, path: str | None
+) -> None:
+    """
+    Refuse a file of chosen keys if it would switch authentication off. Blocks.
+
+    Scripts restore such files, and nobody reads their previews. Only such a file has no
+    revision of its users: etcd stores one when it first starts.
+    """
+    declared = configuration.etcd.auth
+    if path is None or (declared and declared.enable):
+        return
+    with suppress(OSError, BboltError), open(path, "rb") as file:
+        auth = auth or read_users(file).auth  # there was no room to unpack it
+    is_on = read_auth_enabled(configuration.data_dir)
+    if is_on is None:  # a spare, or a node that has lost its data
+        is_on = etcd_login(configuration) is not None
+    if is_on and auth is not None and not auth.revision:
+        raise Failed(
+            "this file has only chosen keys and no users, so restoring it would switch"
+            " authentication off: first set etcd.auth.enable and"
+            " etcd.auth.rootPasswordFile on every node, and reload e2d"
+        )
 
 
 def _describe_auth(
