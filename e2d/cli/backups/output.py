@@ -61,9 +61,8 @@ def manifest_document(backup: Backup) -> Document:
 def manifest_lines(backup: Backup) -> list[Line]:
     """Render a backup's manifest as lines for the terminal."""
     document = manifest_document(backup)
-    document["sealed_for"] = (
-        ", ".join(document["sealed_for"]) or "nobody: not encrypted"
-    )
+    recipients = ", ".join(document.pop("sealed_for"))
+    document["encrypted"] = f"yes, for {recipients}" if recipients else "no"
     if key_hash := document.pop("key_hash"):
         document["key_hash"] = f"{key_hash['value']} at revision {key_hash['revision']}"
     if verified_at := document.pop("verified_at"):
