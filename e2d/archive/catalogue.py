@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
+from datetime import datetime
 
 from attrs import frozen
 
@@ -12,6 +13,7 @@ from e2d.archive.change_log import LogName, LogObject
 from e2d.archive.manifest import HEARTBEAT_NAME
 from e2d.archive.names import (
     CLOCK_NAME,
+    DRILLS_NAME,
     FOUNDING_CLAIM,
     LEFT_MARK,
     MANIFEST_SUFFIX,
@@ -42,6 +44,8 @@ class StoredSnapshot:
     :param is_damaged: whether the manifest is invalid, or states another size; None if
         the manifest was not read.
     :param is_marked: whether a mark is listed: a person has saved or kept the snapshot.
+    :param is_encrypted: None unless the manifest was read, and is valid.
+    :param verified_at: when a drill passed, if the manifest says so, as up to e2d 1.2.
     """
 
     name: SnapshotName
@@ -49,6 +53,8 @@ class StoredSnapshot:
     revision: int | None = None
     is_damaged: bool | None = None
     is_marked: bool = False
+    is_encrypted: bool | None = None
+    verified_at: datetime | None = None
 
 
 @frozen(kw_only=True)
@@ -218,7 +224,7 @@ def _is_metadata(text: str, sizes: Mapping[str, int]) -> bool:
     """
     if FOUNDING_CLAIM.fullmatch(text) or RESTORE_CLAIM.fullmatch(text):
         return True
-    if text in {LEFT_MARK, PERMIT}:
+    if text in {LEFT_MARK, PERMIT} or DRILLS_NAME.fullmatch(text.rpartition("/")[2]):
         return True
     if text.endswith(("/pruned.json", "/verified.json", MARK_SUFFIX, f"/{CLOCK_NAME}")):
         return True

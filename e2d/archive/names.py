@@ -29,6 +29,7 @@ from e2d.model.store import (
 )
 
 __all__ = [
+    "DRILLS_NAME",
     "FOUNDING_CLAIM",
     "LEFT_MARK",
     "MANIFEST_SUFFIX",
@@ -47,6 +48,13 @@ __all__ = [
 
 CLOCK_NAME = "clock"
 """The name of an object that is written beside a heartbeat to read the store's time."""
+
+DRILLS_NAME = re.compile(r"drills-[0-9]{4}-[0-9]{2}\.ndjson")
+"""
+Matches the name of a month's drills, beside a heartbeat.
+
+With ``.json`` in its name, e2d 1.6 would take it for a heartbeat that is being copied.
+"""
 
 FOUNDING_CLAIM = re.compile(r"founding-(?P<number>[0-9]{6})\.json")
 RESTORE_CLAIM = re.compile(r"(?P<lineage>[0-9a-f]{16})/(?P<generation>[0-9]{6})\.json")

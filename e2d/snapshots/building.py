@@ -39,6 +39,7 @@ from e2d.snapshots.reading.compared_keys import ComparedKeys
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys, load_keys
 from e2d.snapshots.reading.polling import StoreCheck
 from e2d.snapshots.reading.status_page import TimelineReader
+from e2d.snapshots.restoring.drill.history import DrillRecorder
 from e2d.snapshots.restoring.drill.service import DrillService
 from e2d.snapshots.restoring.drill.workspace import remove_leftovers
 from e2d.snapshots.restoring.work_directory import WorkDirectory
@@ -297,6 +298,7 @@ class BackupBuilder:
             client=self._client,
             snapshots=scheduler,
             schedule=schedule,
+            history=DrillRecorder(self._stores.main),
             make_drill=self._make_drill,
             clean_up=self._clean_up,
             await_log=None if log is None else log.until_stored,

@@ -57,6 +57,7 @@ def with_backup[T](
     work: Callable[[SnapshotThreads, SnapshotFetcher, Backup], Awaitable[T]],
     wanted: Wanted | None,
     as_of: Period | None = None,
+    on_refusal: Callable[[ISnapshotStore, ArchiveError], Awaitable[None]] | None = None,
 ) -> tuple[Backup, T]:
     """
     Choose a backup, run ``work`` with it, and return the backup and the result.
@@ -67,6 +68,7 @@ def with_backup[T](
     :param wanted: the restore point. If ``version`` is given, this can only be a
         revision that the change log after that snapshot reaches.
     :param as_of: read the store as it was in this period, instead of as it is now.
+    :param on_refusal: is told why no backup of the store could be chosen.
     """
     path = None if version is None or not os.path.isfile(version) else version
 
@@ -82,17 +84,17 @@ def with_backup[T](
         for missing in fetcher.keys.missing:
             click.echo(f"warning: {printable(missing)}", err=True)
         await _warn_if_left(store)
-        if version is None and wanted is not None:
-            backup, point = await fetcher.choose_point(wanted.at, wanted.generation)
-            await _warn_of_deleted(store, point)
-            await _warn_of_copy(configuration, pool, store, None if as_of else point)
-            if point is not None and (wanted.at or wanted.generation or backup.up_to):
-                click.echo("\n".join(point_lines(point, wanted.at)), err=True)
-        elif path is None:
-            named = await fetcher.choose(version)
-            backup = await _with_its_log(fetcher, named, wanted) if wanted else named
-        else:
+        if path is not None:
             backup = await fetcher.choose_file(os.path.basename(path))
+        else:
+            try:
+                backup = await _choose(
+                    configuration, pool, fetcher, version, wanted, as_of
+                )
+            except ArchiveError as error:
+                if on_refusal is not None:
+                    await on_refusal(store, error)
+                raise
         _print_warning(backup)
         try:
             return backup, await work(pool, fetcher, backup)
@@ -102,6 +104,27 @@ def with_backup[T](
             ) from None
 
     return with_store(configuration, run, path, as_of)
+
+
+async def _choose(
+    configuration: Configuration,
+    pool: SnapshotThreads,
+    fetcher: SnapshotFetcher,
+    version: str | None,
+    wanted: Wanted | None,
+    as_of: Period | None,
+) -> Backup:
+    """Choose a backup in the store: see `with_backup`."""
+    if version is not None or wanted is None:
+        named = await fetcher.choose(version)
+        return await _with_its_log(fetcher, named, wanted) if wanted else named
+    store = fetcher.store
+    backup, point = await fetcher.choose_point(wanted.at, wanted.generation)
+    await _warn_of_deleted(store, point)
+    await _warn_of_copy(configuration, pool, store, None if as_of else point)
+    if point is not None and (wanted.at or wanted.generation or backup.up_to):
+        click.echo("\n".join(point_lines(point, wanted.at)), err=True)
+    return backup
 
 
 def _require_generation(backup: Backup, generation: int | None) -> None:

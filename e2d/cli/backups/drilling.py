@@ -6,18 +6,22 @@ import os
 from collections.abc import Sequence
 from contextlib import ExitStack
 from functools import partial
+from socket import gethostname
 from tempfile import gettempdir
 
 import click
 
+from e2d.archive.errors import ArchiveError
 from e2d.archive.refusals import NotRestorable
 from e2d.cli.terminal import Failed
 from e2d.config.configuration import Configuration
-from e2d.interfaces import JobFailed, ReportProgress
+from e2d.interfaces import ISnapshotStore, JobFailed, ReportProgress, StoreError
 from e2d.model import JobProgress
 from e2d.snapshots.building import drill_directory
 from e2d.snapshots.reading.choosing import Backup
 from e2d.snapshots.reading.encryption_keys import load_keys
+from e2d.snapshots.reading.outline import catalogue_in
+from e2d.snapshots.restoring.drill.history import DrillRecorder
 from e2d.snapshots.restoring.drill.room import DrillSkipped
 from e2d.snapshots.restoring.drill.trial import DrillResult
 from e2d.snapshots.restoring.fetching import SnapshotFetcher
@@ -38,7 +42,7 @@ async def drill_by_hand(
     backup: Backup,
 ) -> DrillResult:
     """
-    Run a drill, and record it in the store if the backup is there.
+    Run a drill, and record its result in the store if the backup is there.
 
     :param key_files: the files given with ``--key``.
     :raises click.ClickException: the drill failed, or can't run here.
@@ -52,6 +56,8 @@ async def drill_by_hand(
             " so this drill does not test a node's certificates or its login",
             err=True,
         )
+    folder = None if backup.manifest is None or backup.copied else backup.folder
+    history = DrillRecorder(fetcher.store, _warn_unrecorded, by_hand=True)
     with ExitStack() as stack:
         directory = _directory(configuration, stack)
         drill = make_drill(
@@ -66,17 +72,52 @@ async def drill_by_hand(
         try:
             result = await drill.run(fetcher, backup, stage_printer())
         except (DrillSkipped, JobFailed) as error:
+            if folder and not isinstance(error, DrillSkipped):
+                await history.failed(
+                    folder, backup.title, error, wall_clock(), gethostname()
+                )
             if configuration.is_agent and isinstance(error.__context__, NotRestorable):
                 raise error.__context__ from None  # to offer this command, no restore
             raise Failed(str(error)) from None
-    stored = backup.manifest is not None and not backup.copied
-    if stored and (problem := await drill.mark(backup, wall_clock())):
-        click.echo(
-            "warning: the drill passed, but this was not recorded in the store: "
-            f"{printable(problem)}",
-            err=True,
-        )
+    if folder:
+        at = wall_clock()
+        if problem := await drill.mark(backup, at):
+            _warn_unrecorded(problem)
+        else:
+            await history.passed(result, at, gethostname())
     return result
+
+
+async def record_refusal(
+    version: str | None, store: ISnapshotStore, error: ArchiveError
+) -> None:
+    """
+    Record a drill that has failed before its start, since its backup is unusable.
+
+    A key that this machine lacks, or an unknown version, says nothing about the backup.
+
+    :param version: the snapshot that the operator has named, if any.
+    """
+    if error.failure.cause.lacks_key:
+        return
+    try:
+        catalogue = await catalogue_in(store)
+    except StoreError as unlisted:
+        _warn_unrecorded(str(unlisted))
+        return
+    if named := catalogue.matching(error.title or version or ""):
+        folder, title = named[0].folder, named[0].version
+    elif version is None and (folders := {*catalogue.folders, *catalogue.seen}):
+        folder, title = max(folders), None
+    else:
+        return
+    history = DrillRecorder(store, _warn_unrecorded, by_hand=True)
+    await history.failed(folder, title, error, wall_clock(), gethostname())
+
+
+def _warn_unrecorded(problem: str) -> None:
+    text = f"warning: the drill's result was not recorded in the store: {problem}"
+    click.echo(printable(text), err=True)
 
 
 def _directory(configuration: Configuration, stack: ExitStack) -> str:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import click
 from attrs import asdict, evolve
 
-from e2d.archive.errors import KeyMissing
+from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.cli.backups.access import (
     SNAPSHOT_ALONE,
     configuration_or_default,
@@ -41,7 +41,7 @@ from e2d.cli.terminal import (
     print_result,
 )
 from e2d.config import needs
-from e2d.interfaces import StoreError
+from e2d.interfaces import ISnapshotStore, StoreError
 from e2d.snapshots.reading.choosing import Backup
 from e2d.snapshots.reading.drill_marks import read_marks
 from e2d.snapshots.reading.encryption_keys import load_keys
@@ -139,7 +139,12 @@ def verify(
     opening = evolve(opening, reports_signature=True)
     drilled: dict[str, object] = {}
     require_working_memory()
-    backup, revision = with_backup(version, configuration, opening, check, wanted)
+    # A revision, a time or a generation that is refused may just be mistyped.
+    is_recorded = drill and not (wanted.at or wanted.generation)
+    on_refusal = partial(_record_refusal, version) if is_recorded else None
+    backup, revision = with_backup(
+        version, configuration, opening, check, wanted, on_refusal=on_refusal
+    )
     if as_json:
         checked = {"revision": revision, "whole": True, "signed": backup.signed}
         print_json({"version": backup.title, **checked, **drilled})
@@ -271,6 +276,14 @@ async def _verify(
             own = (using.ca_key, *section.key_files, section.passphrase_file)
             error.key_files = [path for path in own if path and os.path.isfile(path)]
         raise
+
+
+async def _record_refusal(
+    version: str | None, store: ISnapshotStore, error: ArchiveError
+) -> None:
+    from e2d.cli.backups.drilling import record_refusal
+
+    await record_refusal(version, store, error)
 
 
 def _drill_remark(configuration: Configuration, not_compared: object) -> str:

@@ -1,5 +1,5 @@
 """
-Starts drills when they are due, and records their results in etcd.
+Starts drills when they are due, and records their results in etcd and the store.
 
 A drill has the etcd member hash its keys. It then restores the newest snapshot, and
 replays the change log up to the revision of that hash. Without a change log, or if the
@@ -59,6 +59,7 @@ from e2d.interfaces import (
 from e2d.model import JobKind, JobProgress
 from e2d.model.codes import Code
 from e2d.model.summary import DRILL_FAILED, DRILLS_SKIPPED
+from e2d.snapshots.restoring.drill.history import DrillRecorder
 from e2d.snapshots.restoring.drill.live import LiveSnapshots
 from e2d.snapshots.restoring.drill.room import DrillRunning, DrillSkipped, NoEtcdToDrill
 from e2d.status.report import DrillReport
@@ -123,6 +124,7 @@ class DrillService(PeriodicService):
     _client: IEtcdClient
     _snapshots: LiveSnapshots
     _schedule: DrillSchedule
+    _history: DrillRecorder
     _make_drill: Callable[[], Drill]
     _clean_up: Callable[[], Awaitable[None]]
     _view: Callable[[], DrillView | None]
@@ -259,6 +261,8 @@ class DrillService(PeriodicService):
                     return
                 no_etcd = isinstance(error, _NotVerified)
                 await self._failed(evolve(before, failed_without_etcd=no_etcd), reason)
+                await self._add_failure(self._newest, error, view)
+                await self._replace_newest()
                 raise
             else:
                 self._attempts = 0
@@ -279,10 +283,15 @@ class DrillService(PeriodicService):
     async def _copy_job(
         self, view: DrillView, schedule: DrillSchedule, report: ReportProgress
     ) -> None:
+        async def on_pass(result: DrillResult) -> None:
+            at = self._wall_clock()
+            await self._history.passed(result, at, view.member, of_copy=True)
+
+        newest = view.keys.snapshot
         async with self._drilling:
             try:
                 if self._copy is None or await self._make_drill().run_on_copy(
-                    self._copy, view.keys.snapshot, self._wall_clock, report
+                    self._copy, newest, self._wall_clock, report, on_pass
                 ):
                     self._copy_is_owed = False
                     await self._record_copy(None)
@@ -300,6 +309,8 @@ class DrillService(PeriodicService):
                 else:
                     self._log_failure(why)
                     await self._record_copy(why)
+                    if not is_skip:
+                        await self._add_failure(newest, error, view, of_copy=True)
             finally:  # the extra poll leaves the store its turn
                 wait = schedule.retry_seconds(self._copy_attempts or _FETCH_ATTEMPTS)
                 self._copy_not_before = self._clock.seconds() + wait + POLL_SECONDS
@@ -309,6 +320,21 @@ class DrillService(PeriodicService):
         if record and not record.store_problem and record.copy_problem != reason:
             self._record = evolve(record, copy_problem=reason)
             await self._write_record()
+
+    async def _add_failure(
+        self,
+        last: LastSnapshot | None,
+        error: Exception,
+        view: DrillView,
+        *,
+        of_copy: bool = False,
+    ) -> None:
+        if last and (name := SnapshotName.parse(last.name)):
+            version = None if of_copy else name.version
+            at = self._wall_clock()
+            await self._history.failed(
+                name.folder, version, error, at, view.member, of_copy=of_copy
+            )
 
     def _wait(self, seconds: float) -> None:
         self._not_before = self._clock.seconds() + seconds
@@ -352,6 +378,7 @@ class DrillService(PeriodicService):
                 " saved in the store: {problem}",
                 problem=problem,
             )
+        await self._history.passed(result, passed_at, view.member)
         self._passed += 1
         return DrillRecord(
             generation=before.generation,
@@ -451,8 +478,10 @@ class DrillService(PeriodicService):
     async def _failed(self, before: DrillRecord, problem: DrillReason) -> None:
         self._log_failure(problem)
         await self._conclude(evolve(before, store_problem=problem, skipped=None))
+
+    async def _replace_newest(self) -> None:
+        """Take a snapshot after a failed drill: a restore takes the newest backup."""
         try:
-            # A restore takes the newest backup.
             await self._snapshots.request(Reason.FAILED_DRILL)
         except SnapshotFailed as error:
             self._log.error("No snapshot was taken: {problem}", problem=str(error))

@@ -180,11 +180,13 @@ class Drill:
         newest: LastSnapshot | None,
         wall_clock: Callable[[], datetime],
         report: ReportProgress,
+        on_pass: Callable[[DrillResult], Awaitable[None]],
     ) -> bool:
         """
         Drill and mark the newest state in a copy of the store. Raises as `run` does.
 
         :param newest: the newest snapshot in the store itself.
+        :param on_pass: is given the result, unless the copy was only verified.
         :return: False if the copy is too far behind for a test: it still lacks this
             cluster, or a change of the keys, of the users or of etcd's version. Also
             if the store, which tells that, cannot be read.
@@ -206,7 +208,7 @@ class Drill:
             if old and new and needs(old) != needs(new):
                 return behind
             try:
-                await evolve(self, store=copy).run_newest(wall_clock, report)
+                await evolve(self, store=copy).run_newest(wall_clock, report, on_pass)
             except ArchiveError as error:
                 if held != name and error.failure.cause.lacks_key:
                     return behind
@@ -226,7 +228,10 @@ class Drill:
         return Problem(error.fault or error.failure.reason, remedy)
 
     async def run_newest(
-        self, wall_clock: Callable[[], datetime], report: ReportProgress
+        self,
+        wall_clock: Callable[[], datetime],
+        report: ReportProgress,
+        on_pass: Callable[[DrillResult], Awaitable[None]],
     ) -> None:
         """Drill and mark the newest state; the caller sets the limits."""
         fetcher = await self._fetcher()
@@ -236,7 +241,7 @@ class Drill:
         except NoEtcdToDrill:  # the store's drill has reported that
             await fetcher.verify(backup, lambda _done: None)
             return
-        await self._restore_and_compare(fetcher, backup, report)
+        await on_pass(await self._restore_and_compare(fetcher, backup, report))
         self._log.info("The copy of {title} has passed its drill", title=backup.title)
         if backup.folder and (problem := await self.mark(backup, wall_clock())):
             self._log.warn("The copy's drill was not recorded: {why}", why=problem)

@@ -21,6 +21,7 @@ from e2d.interfaces import JobFailed, Page
 from e2d.model import EtcdStatus, EtcdVersion, RestoredData
 from e2d.snapshots.reading.drill_marks import read_marks
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
+from e2d.snapshots.restoring.drill.history import DrillRecorder, PastDrill, past_drills
 from e2d.snapshots.restoring.drill.room import Room
 from e2d.snapshots.restoring.drill.service import DrillService
 from e2d.snapshots.restoring.drill.trial import Drill
@@ -28,7 +29,7 @@ from e2d.snapshots.restoring.drill.workspace import remove_leftovers
 from e2d.support.files import database_in
 from e2d.support.jobs import JobRunner
 from tests.archive.samples import REVISION
-from tests.snapshots.saved import INTERVAL, Saving, at_once
+from tests.snapshots.saved import INTERVAL, NOON, Saving, at_once
 from tests.snapshots.writing.cases import SavingCase
 from tests.snapshots.writing.changes.logged import result
 
@@ -164,6 +165,7 @@ class DrillCase(SavingCase):
             schedule=DrillSchedule(
                 interval=self.drill_interval, every=every, delay=DELAY
             ),
+            history=DrillRecorder(self.store),
             make_drill=lambda: drill,
             clean_up=lambda: at_once(lambda: remove_leftovers(directory)),
             view=self.view,
@@ -192,6 +194,11 @@ class DrillCase(SavingCase):
     def record(self) -> DrillRecord:
         """What etcd has."""
         return self.view().keys.drill
+
+    def history(self) -> list[PastDrill]:
+        """The drills that the store has a record of."""
+        folder = self.saving.names()[0].folder
+        return result(past_drills(self.store, folder, NOON))[0]
 
     def manifests(self) -> list[Manifest]:
         """All in the store, oldest first, with the marks of drills."""

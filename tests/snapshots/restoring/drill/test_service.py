@@ -240,6 +240,8 @@ class CopyTests(DrillCase):
         self.copy.content[self.name.snapshot] = self.whole
         self.assertEqual((self.after(60), self.drills.report().passed), ("", 1))
         self.assertEqual((self.after(90), self.drills.report().passed), ("", 2))
+        results = [(drill.of_copy, drill.passed) for drill in self.history()]
+        self.assertEqual(results[:3], [(False, True), (True, False), (True, True)])
 
     def test_repair(self) -> None:
         """The node that ran the drill knows the command that repairs the copy."""
