@@ -10,6 +10,7 @@ from __future__ import annotations
 import click
 
 from e2d.cli.backups.copying import copy
+from e2d.cli.backups.listing.drills import drills
 from e2d.cli.backups.listing.snapshots import list_snapshots
 from e2d.cli.backups.pruning import prune
 from e2d.cli.backups.reading import fetch, show, verify
@@ -19,7 +20,18 @@ from e2d.cli.backups.saving import save
 
 
 @click.group(
-    commands=[copy, save, list_snapshots, show, verify, fetch, restore, prune, rekey]
+    commands=[
+        copy,
+        save,
+        list_snapshots,
+        drills,
+        show,
+        verify,
+        fetch,
+        restore,
+        prune,
+        rekey,
+    ]
 )
 def snapshot() -> None:
     """

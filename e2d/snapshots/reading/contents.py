@@ -242,7 +242,13 @@ async def compared_catalogues(store: ISnapshotStore) -> AsyncIterator[Catalogue]
             return evolve(stored, is_damaged=True)
         sizes = manifest.stored_bytes, (manifest.replacement or manifest).stored_bytes
         differs = stored.stored_bytes not in sizes
-        return evolve(stored, revision=manifest.revision, is_damaged=differs)
+        return evolve(
+            stored,
+            revision=manifest.revision,
+            is_damaged=differs,
+            is_encrypted=bool(manifest.keys),
+            verified_at=manifest.verified_at,
+        )
 
     remaining = _MAX_MANIFESTS_READ
     async for page in all_catalogues(store):

@@ -142,6 +142,25 @@ class Pruner:
         """The snapshots that are kept for the change log."""
         return await self._bases(folder) if self._bases else LogNeeds()
 
+    async def spared(
+        self, newest: SnapshotName, expired: Sequence[SnapshotName]
+    ) -> dict[SnapshotName, str]:
+        """
+        Find the expired backups that stay for a ``drill`` or the ``heartbeat``.
+
+        :param expired: the newest first.
+        :raises StoreError: the store did not answer.
+        """
+        spared = _Spared(self._store, newest)
+        pruning = Pruning()
+        if expired:
+            await spared.read_heartbeat(pruning)
+        if pruning.errors:
+            raise pruning.errors[0]
+        for name in expired:
+            await spared.includes(name, is_complete=True)
+        return spared.names
+
     async def expired(self, newest: SnapshotName, most: int) -> Pruning:
         """
         Find the backups that `prune` would remove, without removing them.
@@ -239,7 +258,7 @@ class Pruner:
                 if len(pruning.errors) >= _MAX_FAILURES and name != due[-1]:
                     sweep.stopped_at = name
                     return pruning
-        gone = old - spared.names
+        gone = old - spared.names.keys()
         sweep.kept = tuple(
             stored for stored in page.snapshots if stored.name not in gone
         )
@@ -353,12 +372,12 @@ class _Spared:
 
     Backups must be passed to `includes` from newest to oldest.
 
-    :ivar names: the backups to keep that were found so far.
+    :ivar names: the backups to keep that were found so far, with the reason.
     """
 
     _store: ISnapshotStore
     _newest: SnapshotName
-    names: set[SnapshotName] = field(factory=set, init=False)
+    names: dict[SnapshotName, str] = field(factory=dict, init=False)
     _named: str | None = field(default=None, init=False)
     _marked: set[str] | None = field(default=None, init=False)
     _has_verified: bool = field(default=False, init=False)
@@ -389,8 +408,10 @@ class _Spared:
         if not is_complete:
             # The listing may have been incomplete.
             return await is_whole(self._store, name)
-        if str(name) == self._named or await self._is_for_drills(name):
-            self.names.add(name)
+        if str(name) == self._named:
+            self.names[name] = "heartbeat"
+        elif await self._is_for_drills(name):
+            self.names[name] = "drill"
         return name in self.names
 
     async def _is_for_drills(self, name: SnapshotName) -> bool:

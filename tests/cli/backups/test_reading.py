@@ -120,11 +120,34 @@ class ListTests(SynchronousTestCase):
         self.store.refused["read"] = StoreError("denied")
         self.assertIn("2 snapshots not compared", self.listed())
 
+    def test_manifest_alone(self) -> None:
+        """Its snapshot is missing; it is no foreign object."""
+        del self.store.content[self.first.snapshot]
+        self.assertRegex(self.listed(), f"missing.*{self.first.version}")
+        self.assertNotIn("object", self.listed())
+
+    def test_foreign(self) -> None:
+        """Other JSON files are foreign objects."""
+        self.store.content["notes.json"] = b"{}"
+        self.assertRegex(self.listed(), "object.*notes.json")
+
+    def test_log_of_a_busy_cluster(self) -> None:
+        """It begins at the revision in the manifest, beyond that in the name."""
+        content = self.store.content
+        manifest = decode_manifest(content[self.last.manifest], ())
+        log = f"{self.last.folder}/changes/{60:020}-{54:020}-20260101T024219Z.log"
+        self.store.content = {self.last.snapshot: content[self.last.snapshot], log: b""}
+        for revision, is_shown in ((53, True), (52, False)):
+            changed = encode_manifest(evolve(manifest, revision=revision), None)
+            self.store.content[self.last.manifest] = changed
+            ranges = re.findall(r"every revision from (\d+) .* to 60 ", self.listed())
+            self.assertEqual(ranges, ["53"] if is_shown else [])
+
     def test_revision(self) -> None:
         """A write arrived after the name was chosen. The status counts it, too."""
         later = self.last.revision + 1
         manifest = decode_manifest(self.store.content[self.last.manifest], ())
         changed = encode_manifest(evolve(manifest, revision=later), None)
         self.store.content[self.last.manifest] = changed
-        self.assertRegex(self.listed(), f"{self.last.version}.*revision {later} ")
+        self.assertRegex(self.listed(), f"{self.last.version}.* UTC +{later} ")
         self.assertIn(f'"revision": {later},', self.listed("--json"))

@@ -48,7 +48,10 @@ class DrillTests(DaemonTestCase):
     """One member, which drills since it has no follower."""
 
     def test_passes(self, etcd: EtcdLine) -> None:
-        """A pass is shown everywhere; another hash or a damaged page fails by hand."""
+        """
+        A pass is shown everywhere; another hash or a damaged page fails by hand. The
+        store alone has all three results.
+        """
         node = self.daemon(etcd)
         store = with_store(node, ONCE, compression=False, continuous=NO_LOG)
         node.serve()
@@ -66,6 +69,18 @@ class DrillTests(DaemonTestCase):
         self.fails(node, version, "keys have the hash")
         _damage_a_page(path)
         self.fails(node, version, "has keys out of order")
+
+        self.assertEqual(node.stop(), 0)
+        shutil.rmtree(node.data)
+        self.assertRegex(
+            node.e2d("snapshot", "drills").out,
+            f"passed +{version} +e2d .*keys compared\n"
+            f".*FAILED +{version} +person .*keys have the hash.*\n"
+            f".*FAILED +{version} +person .*out of order.*\n"
+            "3 drills since .*: 1 passed, 2 failed",
+        )
+        listed = node.e2d("snapshot", "list").out
+        self.assertRegex(listed, f"{version} .* e2d +- +no +FAILED +last")
 
     def test_copy(self, etcd: EtcdLine) -> None:
         """The copy passes too, while it is being written to."""

@@ -55,7 +55,7 @@ class Case(KubeadmTestCase):
         self.assertEqual(writer.status()["snapshots"]["changes"]["gaps"], 0)
         listed = self.first.sh("e2d snapshot list")
         (start,) = re.findall(r"every revision from (\d+)", listed)
-        oldest = min(map(int, re.findall(r"revision (\d+)", listed)))
+        oldest = min(map(int, re.findall(r" UTC +(\d+) ", listed)))
         self.assertLessEqual(int(start), oldest + 1)
         for node in self.nodes:
             self.assertNotIn("Traceback", node.log())
