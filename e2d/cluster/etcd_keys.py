@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Mapping, Sequence
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 
 from attrs import asdict, field, frozen
 
@@ -49,6 +49,7 @@ INVENTORY = b"/.e2d/inventory"
 GATEWAYS = b"/.e2d/gateways"
 CLOCK = b"/.e2d/clock"
 DRILL = b"/.e2d/drill"
+DELETES = b"/.e2d/deletes"
 RESTORED = b"/.e2d/restored"
 MOVED = b"/.e2d/moved"
 RIVALS = b"/.e2d/rivals"
@@ -99,6 +100,9 @@ _PLAUSIBLE_GENERATION = 100_000
 MAX_UNTAKEN = 64
 """The highest value of the counter of a node's consecutive failures to join."""
 
+SHOWN_FOR = timedelta(hours=1)
+"""For how long the status shows a mass delete."""
+
 # e2d never writes another text, which could break a line of the log.
 printable_text = check.typed(str, "a printable text", str.isprintable)
 # Near the year 1 or 9999, arithmetic with a time overflows.
@@ -106,6 +110,8 @@ _time = check.converted(
     check.matching("[1-8][ -~]*", "a time"), "a time", check.utc_time
 )
 _snapshot_seconds = check.number(86400)
+# Commands take a revision of up to 18 digits.
+_revision = check.number(10**18 - 1)
 # No disk can store any other value, so no node could join.
 _lineage = check.typed(str, "a lineage", is_lineage)
 
@@ -264,6 +270,33 @@ class DrillRecord:
 
 
 @frozen(kw_only=True)
+class MassDelete:
+    """
+    The last time that the cluster lost most of its keys, as recorded in etcd.
+
+    :param lineage: with ``generation``, the cluster in which it happened. A restored or
+        mirrored cluster inherits this record, and ignores it.
+    :param node: the node that has noticed it, and tells its hooks. It is never shown.
+    :param at: when ``last_revision`` was recorded in the change log.
+    :param first_revision: that of the first delete.
+    :param keys_left: the number of keys after the last delete, without e2d's own.
+    """
+
+    lineage: str
+    generation: int
+    node: str
+    at: datetime
+    first_revision: int
+    last_revision: int
+    keys_before: int
+    keys_left: int
+
+    def is_recent(self, now: datetime) -> bool:
+        """Whether it is still shown. The clock that gave its time may be ahead."""
+        return abs(now - self.at) < SHOWN_FOR
+
+
+@frozen(kw_only=True)
 class ClusterKeys:
     """
     The decoded values of all keys that e2d keeps in etcd, at one moment.
@@ -295,6 +328,7 @@ class ClusterKeys:
     :param gateways: the digests of the addresses that lead to one snapshot store: see
         `e2d.snapshots.writing.gateways`.
     :param drill: the results of drills; None if this generation has had none.
+    :param mass_delete: the last one of this generation, however old.
     :param restart: the lock for restarts, and the last order for a rolling restart.
     :param unusable: `SIZE` if its value cannot be decoded; `CHANGE` if it has no
         lease; `PREFIX` if there were too many keys to read.
@@ -324,6 +358,7 @@ class ClusterKeys:
     inventory: bytes | None = None
     gateways: tuple[str, ...] = ()
     drill: DrillRecord | None = None
+    mass_delete: MassDelete | None = None
     restart: RestartRecord = RestartRecord()
     unusable: frozenset[bytes] = frozenset()
 
@@ -473,6 +508,11 @@ def encode_drill(drill: DrillRecord) -> bytes:
     return _encode(record)
 
 
+def encode_mass_delete(record: MassDelete) -> bytes:
+    """Encode a mass delete for the key `DELETES`."""
+    return _encode(asdict(record) | {"at": record.at.astimezone(UTC).isoformat()})
+
+
 def encode_removal_request(asked: RemovalRequest) -> bytes:
     """Encode an operator's request to remove a member as an etcd value."""
     return _encode({"replace": asked.replace, "by": asked.by})
@@ -520,6 +560,7 @@ def read_keys(pairs: Iterable[tuple[bytes, bytes]]) -> ClusterKeys:
         inventory=values.get(INVENTORY),
         gateways=_gateways(values.get(GATEWAYS)),
         drill=_drill(values.get(DRILL), generation),
+        mass_delete=_mass_delete(values.get(DELETES), lineage, generation),
         restart=read_restart(values.get(RESTART), generation),
         unusable=frozenset({SIZE} if SIZE in values and size is None else ()),
     )
@@ -692,6 +733,29 @@ def _drill(value: bytes | None, generation: int) -> DrillRecord | None:
 
 def _drill_reason(value: object) -> DrillReason:
     return DrillReason(printable_text(value))
+
+
+def _mass_delete(
+    value: bytes | None, lineage: str | None, generation: int
+) -> MassDelete | None:
+    record = fields_in(value)
+    try:
+        found = MassDelete(
+            lineage=record.required("lineage", _lineage),
+            generation=record.required("generation", count),
+            node=record.required("node", printable_text),
+            at=record.required("at", _time),
+            first_revision=record.required("first_revision", _revision),
+            last_revision=record.required("last_revision", _revision),
+            keys_before=record.required("keys_before", count),
+            keys_left=record.required("keys_left", count),
+        )
+    except InvalidDocument:
+        return None
+    is_own = (found.lineage, found.generation) == (lineage, generation)
+    has_fallen = found.keys_left < found.keys_before
+    is_sound = has_fallen and found.first_revision <= found.last_revision
+    return found if is_own and is_sound else None
 
 
 def _removal_request(value: bytes) -> RemovalRequest:

@@ -27,6 +27,7 @@ class EventKind(StrEnum):
     BACKUP_RECOVERED = "backup-recovered"
     DRILL_FAILED = "drill-failed"
     DRILL_RECOVERED = "drill-recovered"
+    MANY_KEYS_DELETED = "many-keys-deleted"
     DATABASE_FULL = "database-full"
     DATABASE_RECOVERED = "database-recovered"
     MAINTENANCE_BEGAN = "maintenance-began"

@@ -45,6 +45,7 @@ from e2d.snapshots.restoring.drill.workspace import remove_leftovers
 from e2d.snapshots.restoring.work_directory import WorkDirectory
 from e2d.snapshots.stores.remembering import RememberingStore
 from e2d.snapshots.writing.changes.database import DatabaseChanges
+from e2d.snapshots.writing.changes.deletes import DeleteWatch
 from e2d.snapshots.writing.changes.last_writes import UPLOAD_SECONDS, LastWrites
 from e2d.snapshots.writing.changes.recording import BacklogLimit, Recorder
 from e2d.snapshots.writing.changes.spool import Spool, Uploader
@@ -144,7 +145,10 @@ class BackupBuilder:
         check = self._store_check(compared_keys)
         heartbeats = self._heartbeats()
         scheduler = self._scheduler(heartbeats)
-        changes = self._change_log(heartbeats, scheduler, upkeep)
+        deletes = DeleteWatch(
+            clock=clock, client=self._client, node=duties.name, on_written=loop.wake
+        )
+        changes = self._change_log(heartbeats, scheduler, upkeep, deletes)
         drills = self._drills(scheduler, log_wait if changes else None)
         last_writes = self._last_writes(heartbeats, scheduler, changes, upkeep)
         copy = self._copy()
@@ -158,6 +162,7 @@ class BackupBuilder:
             children={
                 "heartbeats": heartbeats,
                 "scheduler": scheduler,
+                "deletes": changes and deletes,
                 "change-log": changes,
                 "drill": drills,
                 "last-writes": last_writes,
@@ -257,18 +262,20 @@ class BackupBuilder:
         heartbeats: HeartbeatService,
         scheduler: SnapshotService,
         upkeep: LogUpkeep,
+        deletes: DeleteWatch,
     ) -> ChangeLogService | None:
         if not self._configuration.snapshot.continuous.enabled:
             return None
         from e2d.snapshots.writing.changes.service import ChangeLogService
 
         spool = Spool(_own_directory(self._configuration, "changes"))
+        etcd = changes_of(self._client, self._pool)
         changes = ChangeLogService(
             client=self._client,
             clock=self._clock,
             wall_clock=wall_clock,
             store=self._stores.log,
-            recorder=self._recorder(changes_of(self._client, self._pool), spool),
+            recorder=self._recorder(etcd, spool, deletes),
             spool=spool,
             upkeep=upkeep,
             taker=self._taker,
@@ -433,7 +440,9 @@ class BackupBuilder:
             keep=self._configuration.snapshot.continuous.keep,
         )
 
-    def _recorder(self, source: IChangeSource, spool: Spool) -> Recorder:
+    def _recorder(
+        self, source: IChangeSource, spool: Spool, deletes: DeleteWatch | None = None
+    ) -> Recorder:
         return Recorder(
             clock=self._clock,
             wall_clock=wall_clock,
@@ -442,6 +451,7 @@ class BackupBuilder:
             keys=self._keys,
             run_in_pool=self._pool.run,
             nonce=secrets.token_bytes,
+            deletes=deletes,
         )
 
     def _keys(self) -> SnapshotKeys:

@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING
 
 from attrs import asdict, evolve, field, fields_dict, frozen
 
+from e2d.advice import Advice, Command
 from e2d.advice.target import Target
 from e2d.model import Alarm, EtcdStatus, format_id
 from e2d.model.codes import Code
@@ -45,11 +46,11 @@ from e2d.status.report import (
     SpaceReport,
 )
 from e2d.status.ring_report import RingReport
-from e2d.status.text import turn_text
+from e2d.status.text import format_time, turn_text
 from e2d.status.warnings import display_order
 
 if TYPE_CHECKING:
-    from e2d.cluster.etcd_keys import LastSnapshot
+    from e2d.cluster.etcd_keys import LastSnapshot, MassDelete
     from e2d.cluster.membership.members import MemberReport
     from e2d.model import Pause
 
@@ -194,6 +195,40 @@ class Snapshots(SnapshotReport):
     newest: NewestSnapshot | None
 
 
+@frozen(kw_only=True)
+class ManyKeysDeleted:
+    """A recent mass delete, in ``/status`` and in its event; see `MassDelete`."""
+
+    deleted_at: datetime
+    first_revision: int
+    last_revision: int
+    keys_before: int
+    keys_left: int
+
+    @classmethod
+    def of(cls, record: MassDelete | None, now: datetime) -> ManyKeysDeleted | None:
+        """Describe e2d's record in etcd; None unless it is recent."""
+        if record is None or not record.is_recent(now):
+            return None
+        return cls(
+            deleted_at=record.at,
+            first_revision=record.first_revision,
+            last_revision=record.last_revision,
+            keys_before=record.keys_before,
+            keys_left=record.keys_left,
+        )
+
+    @property
+    def text(self) -> str:
+        """What has happened, and the command that shows the deletes."""
+        since = str(self.first_revision)
+        return Advice(
+            f"Many keys were deleted: {self.keys_left:,} of {self.keys_before:,} were"
+            f" left at {format_time(self.deleted_at)}. To see the deletes, run ",
+            Command("e2d keys history --prefix", "", "--since", since),
+        )
+
+
 @frozen
 class Certificate:
     """One of this node's certificates, with its expiry."""
@@ -240,6 +275,7 @@ class Status:
     settings: SettingsReport
     warnings: tuple[str, ...]
     warning_details: tuple[NodeWarning, ...]
+    many_keys_deleted: ManyKeysDeleted | None = None
     sent: Document = field(factory=dict, eq=False, metadata={"json": False})
 
     def summary_from(self, node: str | None) -> NodeSummary | None:
@@ -358,6 +394,7 @@ def status_of(report: Report) -> Status:
         settings=report.settings,
         warnings=tuple(map(str, report.warnings)),
         warning_details=tuple(sorted(warnings, key=display_order)),
+        many_keys_deleted=ManyKeysDeleted.of(report.mass_delete, report.at),
     )
 
 

@@ -29,7 +29,7 @@ from e2d.status.ring_report import RingReport
 from e2d.status.warnings import StatusWarning
 
 if TYPE_CHECKING:
-    from e2d.cluster.etcd_keys import DrillRecord, LastSnapshot
+    from e2d.cluster.etcd_keys import DrillRecord, LastSnapshot, MassDelete
     from e2d.cluster.membership.members import MemberReport
     from e2d.model import Address, CertificateExpiry, Pause, Voter
     from e2d.status.events import Event
@@ -550,6 +550,7 @@ class Report:
     :param restart: None: there was no rolling restart, or not known.
     :param last_snapshot: the newest of the cluster; None: there is none, or not known.
     :param recorded_snapshot: the same, or else the one from before a restore.
+    :param mass_delete: the last one, however old.
     :param times_full: how often this node has found the database full.
     :param events: the last ones that this node has seen, oldest first.
     :param hook_failures: how often each hook has failed, in the configuration's order.
@@ -571,6 +572,7 @@ class Report:
     snapshots: SnapshotReport | None = None
     last_snapshot: LastSnapshot | None = None
     recorded_snapshot: LastSnapshot | None = None
+    mass_delete: MassDelete | None = None
     recovery: RecoveryReport = RecoveryReport()
     discovery: DiscoveryReport | None = None
     certificates: tuple[CertificateExpiry, ...] = ()

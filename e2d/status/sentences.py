@@ -282,6 +282,11 @@ def restored_rows(status: Status) -> Iterator[str]:
     yield from (note.text for note in restore_notes(recovery))
 
 
+def deleted_rows(status: Status) -> list[str]:
+    """The status line on a recent mass delete, if there was one."""
+    return [status.many_keys_deleted.text] if status.many_keys_deleted else []
+
+
 def order_rows(status: Status) -> list[str]:
     """The status lines for a recovery that is under way, or was given up."""
     recovery = status.recovery

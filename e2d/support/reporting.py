@@ -87,6 +87,7 @@ class BaseReporter:
             safe_to_stop=False,
             jobs=job_reports(self._jobs().values(), now),
             last_snapshot=None if keys is None else keys.snapshot,
+            mass_delete=None if keys is None else keys.mass_delete,
         )
 
     def _complete(self, report: Report, warnings: list[StatusWarning]) -> Report:

@@ -112,6 +112,7 @@ class ReadsTests(ReadsCase):
                 "discovery": None,
                 "restart": None,
                 "reserved_by": None,
+                "many_keys_deleted": None,
                 "ca_rotation": None,
                 "recovery": [
                     "as_of",

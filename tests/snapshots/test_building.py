@@ -39,7 +39,7 @@ class TreeTests(SynchronousTestCase):
         backups = built(on + "copy: {file: 'file:///y/'}", ring)
         self.assertEqual(
             names(backups),
-            "heartbeats scheduler change-log drill last-writes copy writer-lag"
+            "heartbeats scheduler deletes change-log drill last-writes copy writer-lag"
             " former-stores gateways",
         )
         self.assertEqual(

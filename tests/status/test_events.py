@@ -31,6 +31,7 @@ from e2d.status.restore_notes import RESTART_CACHES
 from e2d.status.summary import other_nodes
 from e2d.status.warnings import coded
 from simulation.fake_daemon import serving_report
+from tests.cluster.backups.builders import mass_delete
 from tests.cluster.builders import (
     NOON,
     PAUSE,
@@ -137,6 +138,44 @@ class SlownessTests(EventCase):
         self.assertEqual([self.texts(None), self.texts([second])], [[], []])
         ended = f"The warning that a disk is slow has cleared on {name(1)}."
         self.assertEqual(self.texts([]), [ended])
+
+
+class MassDeleteTests(EventCase):
+    """The record that many keys were deleted."""
+
+    def deleted(self, seen=WELL, **changes):
+        """Take a turn with such a record."""
+        events = self.turn(keyed(seen, mass_delete=mass_delete(**changes)))
+        return events.count("many-keys-deleted")
+
+    def test_once(self) -> None:
+        """A delete that goes on, or whose record was gone for a while, is one event."""
+        self.turn()
+        self.assertEqual(self.deleted(), 1)
+        event = event_document(self.sent[0])
+        self.assertEqual((event["problem"], event["keys_left"]), (False, 500))
+        self.assertIn("`e2d keys history", event["text"])
+        self.assertEqual(self.turn() + self.turn(BLIND), [])
+        self.assertEqual(self.deleted(last_revision=70, keys_left=9), 0)
+        self.assertEqual(self.deleted(first_revision=80, last_revision=80), 1)
+
+    def test_restart(self) -> None:
+        """The first record that a new e2d reads is no news."""
+        self.turn(BLIND)
+        self.assertEqual([self.deleted(), self.deleted()], [0, 0])
+
+    def test_sender(self) -> None:
+        """The node that wrote the record sends it, and the others only list it."""
+        self.turn(behind(WELL))
+        self.assertEqual(self.deleted(behind(WELL)), 1)
+        self.assertEqual(self.deleted(behind(WELL), first_revision=55, node="n9"), 0)
+        kinds = [each.event for each in self.log.events]
+        self.assertEqual(kinds.count("many-keys-deleted"), 2)
+
+    def test_old_record(self) -> None:
+        """One that a client has put back is no news."""
+        self.turn()
+        self.assertEqual(self.deleted(at=NOON - timedelta(hours=2)), 0)
 
 
 class MemberTests(EventCase):

@@ -66,9 +66,11 @@ def backups_section(status: Status, timeline: Timeline | None, *, warned: bool) 
     restored = status.recovery.restored_generation
     remarks = [element("li", text) for text in _remarks(timeline, holes, restored, now)]
     remarks += [element("li", marked(row)) for row in doubt_rows(status)]
+    deleted = status.many_keys_deleted
+    deleted_at = deleted.deleted_at if deleted else None
     return section(
         "Backups",
-        draw(timeline, spans, holes, list(_drill_marks(drill)), now),
+        draw(timeline, spans, holes, list(_drill_marks(drill)), now, deleted_at),
         facts(
             ("Can be restored", _restorable(timeline, spans, now)),
             ("Change log", None if is_cut_off else _change_log(status, snapshots)),

@@ -13,7 +13,7 @@ from e2d.cluster.wording import list_names
 from e2d.model.codes import is_setting
 from e2d.status.document import Status
 from e2d.status.findings import Finding, listed
-from e2d.status.sentences import outlook, pause_rows, restored_rows
+from e2d.status.sentences import deleted_rows, outlook, pause_rows, restored_rows
 from e2d.status.text import format_count
 from e2d.status.verdict import heading
 
@@ -43,6 +43,7 @@ def findings_section(
     shown = shown or listed(findings)[:1]
     notes = [
         *(_labelled("Next", row) for row in outlook(status)),
+        *(_labelled("Keys", row) for row in deleted_rows(status)),
         *(_labelled("Paused", row) for row in pause_rows(status)),
         *(_labelled("Data", row) for row in restored_rows(status)),
     ]

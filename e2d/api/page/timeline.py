@@ -170,6 +170,7 @@ def draw(
     holes: Sequence[Hole],
     drills: Sequence[tuple[datetime, Tone]],
     now: datetime,
+    deleted_at: datetime | None = None,
 ) -> Tag:
     """
     Draw the backup timeline and its legend. The text beside it has the same facts.
@@ -177,9 +178,10 @@ def draw(
     :param spans: the periods that can be restored.
     :param holes: the periods that cannot.
     :param drills: the time of each drill, and the style in which to mark it.
+    :param deleted_at: the time of a recent mass delete.
     """
     taken = [snapshot.taken_at for snapshot in timeline.snapshots]
-    oldest = min([*taken, *(at for at, _tone in drills)], default=now)
+    oldest = min([*taken, *(at for at, _tone in drills), deleted_at or now])
     age = max(600.0, (now - oldest).total_seconds())
     axis = _Axis(
         now, min((tick for tick in _TICKS if tick >= age), default=max(_TICKS))
@@ -205,12 +207,20 @@ def draw(
             for x in positions
         ),
         (_drill_mark(axis.percent(at), tone) for at, tone in drills),
+        _delete_mark(f"{axis.percent(deleted_at)}%", "19", "47")
+        if deleted_at
+        else None,
         axis.ticks(),
         class_="timeline",
         role="img",
         aria_label="Time line of the backups. The list below has the same facts.",
     )
-    return element("figure", picture, _legend(has_holes=bool(holes)))
+    legend = _legend(has_holes=bool(holes), has_delete=bool(deleted_at))
+    return element("figure", picture, legend)
+
+
+def _delete_mark(x: str, top: str, bottom: str) -> Tag:
+    return element("line", x1=x, x2=x, y1=top, y2=bottom, class_="deleted")
 
 
 def _drill_mark(percent: float, tone: Tone) -> Tag:
@@ -221,7 +231,7 @@ def _drill_mark(percent: float, tone: Tone) -> Tag:
     return element("svg", shape, label, x=f"{percent}%", class_="drill")
 
 
-def _legend(*, has_holes: bool) -> Tag:
+def _legend(*, has_holes: bool, has_delete: bool) -> Tag:
     def sample(shape: Tag, words: str) -> Tag:
         return element(
             "span", element("svg", shape, aria_hidden="true", class_="sample"), words
@@ -238,5 +248,8 @@ def _legend(*, has_holes: bool) -> Tag:
         sample(element("circle", cx="8", cy="6", r="4", class_="point"), "snapshot"),
         sample(element("rect", width="16", height="12", class_="hole"), "hole")
         if has_holes
+        else None,
+        sample(_delete_mark("8", "0", "12"), "many keys deleted")
+        if has_delete
         else None,
     )

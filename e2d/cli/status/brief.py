@@ -20,6 +20,7 @@ from e2d.status.health import lacks_address
 from e2d.status.restore_notes import restore_notes
 from e2d.status.sentences import (
     agent_facts,
+    deleted_rows,
     job_row,
     loss_phrases,
     order_rows,
@@ -49,6 +50,7 @@ def brief_lines(status: Status) -> list[Line]:
     return [
         *first,
         *rendering.warning_lines(findings),
+        *section("keys", deleted_rows(status), Tone.CAUTION),
         *_under_way(status),
         Line(""),
         *(line for label, text in facts for line in section(label, [text])),

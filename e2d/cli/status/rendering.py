@@ -31,6 +31,7 @@ from e2d.status.sentences import (
     agent_facts,
     aside_rows,
     copy_text,
+    deleted_rows,
     doubt_rows,
     job_row,
     lacks_first_snapshot,
@@ -78,6 +79,7 @@ def status_lines(status: Status, *, verbose: bool = False) -> list[Line]:
     return [
         *first,
         *warning_lines(findings),
+        *section("keys", deleted_rows(status), Tone.CAUTION),
         *section("paused", pause_rows(status), Tone.CAUTION),
         Line(""),
         *section("snapshots", _snapshots(status)),

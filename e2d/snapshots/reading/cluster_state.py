@@ -13,6 +13,7 @@ from e2d.archive.manifest import KeyHash
 from e2d.archive.names import ClusterFolder
 from e2d.cluster.backups.inventory import Inventory
 from e2d.cluster.etcd_keys import (
+    DELETES,
     DRILL,
     GATEWAYS,
     INVENTORY,
@@ -32,13 +33,16 @@ from e2d.model.etcd import MinorVersion, parse_line
 _MAX_KEYS = 1000
 """The most keys to read under e2d's prefix: more than e2d ever writes."""
 
+_NEVER_HIDDEN = (DELETES, DRILL, GATEWAYS, INVENTORY, LINEAGE, MOVED, SIZE, SNAPSHOT)
+"""The keys that are read however many others a client has put under e2d's prefix."""
+
 
 async def read_own_keys(client: IEtcdClient) -> Page:
     """Read the keys that e2d keeps in etcd for itself, linearizably."""
     page = await client.page(PREFIX, RANGE_END, _MAX_KEYS, None)
     items = list(page.items)
-    if page.next_key is not None:  # other keys must not hide these
-        for key in (DRILL, GATEWAYS, INVENTORY, LINEAGE, MOVED, SIZE, SNAPSHOT):
+    if page.next_key is not None:
+        for key in _NEVER_HIDDEN:
             items += (await client.page(key, b"", 1, page.revision)).items
     return evolve(page, items=tuple(items))
 

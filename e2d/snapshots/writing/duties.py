@@ -77,6 +77,11 @@ class SnapshotDuties:
             self._judged = last
         return self._turn
 
+    def name(self) -> str:
+        """This node's name; empty until the control loop has taken a turn."""
+        last = self._loop.last_situation()
+        return "" if last is None else last.observation.local_name
+
     def writes_heartbeats(self) -> bool:
         """Whether this node writes the cluster's heartbeats."""
         return self._judge().writes_heartbeats

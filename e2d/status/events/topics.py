@@ -22,6 +22,7 @@ from e2d.cluster.wording import list_names
 from e2d.model import MemberID, format_id
 from e2d.model.codes import Code, traits_of
 from e2d.model.events import EventKind
+from e2d.status.document import ManyKeysDeleted
 from e2d.status.events import Event
 from e2d.status.events.facts import ClusterSummary, Summary
 from e2d.status.json_form import to_json
@@ -403,6 +404,27 @@ def _first_hand_drill_failure(now: Summary) -> str | None:
     return next((one.message for one in failed), None)
 
 
+def _mass_delete(before: Summary | None, now: Summary) -> Change | None:
+    """
+    Report a new record of a mass delete, but none that is there at e2d's start.
+
+    The node that has written it tells its hooks. The usual sender may run an e2d that
+    does not know this event, and agents have none.
+    """
+    if now.keys is None:
+        return None
+    if before is None:
+        return Change()
+    old, record = before.keys and before.keys.mass_delete, now.keys.mass_delete
+    if record is None or (old and old.first_revision == record.first_revision):
+        return None
+    if (deleted := ManyKeysDeleted.of(record, now.at)) is None:
+        return None
+    event = _event(now, EventKind.MANY_KEYS_DELETED, deleted.text, **to_json(deleted))
+    is_own = record.node == now.node
+    return Change((event,), Sender.THIS_NODE if is_own else Sender.ANOTHER_NODE)
+
+
 # -- maintenance ------------------------------------------------------------------
 
 
@@ -501,6 +523,7 @@ TOPICS: tuple[Topic, ...] = (
     _slowness,
     _backups,
     _drill,
+    _mass_delete,
     _full,
     _order,
     _defrag,

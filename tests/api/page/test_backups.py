@@ -12,6 +12,7 @@ from e2d.status.timeline import RestorableSpan, StoredPoint, Timeline
 from e2d.status.warnings import coded
 from tests.api.page.samples import HEALTHY, backed_up
 from tests.api.page.shown import NOW, Shown, before
+from tests.cluster.backups.builders import mass_delete
 
 
 def span(first, last, revisions, generation=1):
@@ -51,6 +52,15 @@ class BackupTests(SynchronousTestCase):
             Shown(evolve(HEALTHY, snapshots=None))["backups"],
             "Backups This node takes no backups: snapshot.file is not set.",
         )
+
+    def test_mass_delete(self):
+        """The time line has a mark at its time, and the top has the command."""
+        report = evolve(backed_up(), mass_delete=mass_delete(at=before(600)))
+        page = Shown(report, listed(span(3600, 500, (1, 9))))
+        mark, _legend = (a for _, a in page.elements if a.get("class") == "deleted")
+        self.assertEqual(mark["x1"], "33.9%")
+        self.assertIn("many keys deleted", page["figcaption"])
+        self.assertIn("e2d keys history --prefix '' --since 54", page["findings"])
 
     def test_well(self):
         """The last span reaches the present, although the listing is older."""

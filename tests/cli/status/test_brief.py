@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from textwrap import dedent
 
 from attrs import evolve
@@ -21,6 +21,7 @@ from tests.api.page.samples import backed_up, waiting
 from tests.api.page.shown import Shown, beside
 from tests.cli.status.shown import received
 from tests.cli.status.shown import shown as shown_in_full
+from tests.cluster.backups.builders import mass_delete
 from tests.status.samples import three
 
 
@@ -33,6 +34,19 @@ class BriefTests(SynchronousTestCase):
     """`brief_lines`."""
 
     maxDiff = None
+
+    def test_mass_delete(self) -> None:
+        """Both forms of the status have it for an hour, and it is no fault."""
+
+        def after(minutes: int) -> Report:
+            at = backed_up().at - timedelta(minutes=minutes)
+            return evolve(backed_up(), mass_delete=mass_delete(at=at))
+
+        for text in (shown(after(59)), shown_in_full(after(59))):
+            self.assertRegex(text, "^serving: healthy;.*\nkeys .* 500 of 5,000 ")
+            self.assertIn("e2d keys history --prefix '' --since 54", text)
+        self.assertEqual(shown(after(60)), shown(backed_up()))
+        self.assertEqual(shown(after(-60)), shown(backed_up()))
 
     def test_healthy(self) -> None:
         """Members, backups, database and stopping have a line each."""

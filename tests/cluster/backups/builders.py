@@ -6,11 +6,11 @@ from datetime import timedelta
 
 from attrs import evolve
 
-from e2d.cluster.etcd_keys import LastSnapshot
+from e2d.cluster.etcd_keys import LastSnapshot, MassDelete
 from e2d.cluster.observation import Observation
 from e2d.cluster.situation import Situation
 from e2d.model import ChangeLogState, StoreAnswer, StoreState
-from tests.cluster.builders import LINEAGE, NOON, NOW, THREE, cluster, status
+from tests.cluster.builders import LINEAGE, NOON, NOW, THREE, cluster, name, status
 
 WELL = cluster()
 RARE = evolve(THREE, rare_snapshots=True)
@@ -61,3 +61,18 @@ def doubting(observation, age=0, **more):
     """With a look at the store that is so old, and found nothing to restore."""
     answer = StoreAnswer(StoreState.HOLDS, doubt="why", asked_at=NOW - age, **more)
     return seeing(evolve(observation, store=answer), READY, WRITES)
+
+
+def mass_delete(**changes: object) -> MassDelete:
+    """Nine tenths of the keys were deleted at noon, and node 1 has noticed it."""
+    record = MassDelete(
+        lineage="11ea9e0000000000",
+        generation=2,
+        node=name(1),
+        at=NOON,
+        first_revision=54,
+        last_revision=60,
+        keys_before=5000,
+        keys_left=500,
+    )
+    return evolve(record, **changes)

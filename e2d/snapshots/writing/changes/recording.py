@@ -55,6 +55,7 @@ from e2d.interfaces import (
 from e2d.model import LeaseID
 from e2d.model.changes import MAX_BACKLOG, Change, Changes, TakeChanges, has_hole
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
+from e2d.snapshots.writing.changes.deletes import DeleteWatch
 from e2d.snapshots.writing.changes.spool import Spool, Spooled
 from e2d.support.files import RunInPool
 from e2d.support.services import for_each
@@ -150,6 +151,7 @@ class Recorder:
 
     :param keys: loads the keys that encrypt and sign the segments; called in a thread.
     :param nonce: returns the given number of random bytes.
+    :param deletes: is given each change that is recorded.
     """
 
     _clock: IReactorTime
@@ -159,6 +161,7 @@ class Recorder:
     _keys: Callable[[], SnapshotKeys]
     _run_in_pool: RunInPool
     _nonce: Callable[[int], bytes]
+    _deletes: DeleteWatch | None = None
     _revision: int = field(default=0, init=False)
     _term: int = field(default=0, init=False)
     _key: DataKey | None = field(default=None, init=False)
@@ -265,6 +268,8 @@ class Recorder:
             # No TTL is remembered: a client may grant the ID of an ended lease again.
             run.leases = set()
             follows = fingerprint(run.last_put, after)
+            if self._deletes is not None:
+                self._deletes.begin_segment(run.folder, after)
         part = Records(changes, await self._ttls(sorted(leases - run.leases)), follows)
         size = sum(map(len, map(attrgetter("row"), changes)))
         if run.writer.records_bytes + size <= _QUICK_BYTES:
@@ -273,6 +278,8 @@ class Recorder:
             await self._run_in_pool(partial(run.writer.add, part, after))
         run.leases |= leases
         run.note(changes)
+        if self._deletes is not None:
+            self._deletes.add(changes)
 
     async def _end_segment(self, run: _Run) -> None:
         writer = run.writer
@@ -288,6 +295,8 @@ class Recorder:
             spooled = await self._run_in_pool(write)
         run.writer = None
         run.start = end
+        if self._deletes is not None:
+            self._deletes.end_segment(run.mark.ended_at)
         has_new_keys = self._recorded_with != run.keys.identity
         self._recorded_with = run.keys.identity
         await run.keep(evolve(spooled, has_new_keys=has_new_keys))
