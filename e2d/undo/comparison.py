@@ -22,7 +22,8 @@ from e2d.undo.temporary_files import require_space, scratch_database
 
 _SCHEMA = """
 CREATE TABLE past (key BLOB PRIMARY KEY, lease INT, written INT, value BLOB);
-CREATE TABLE present (key BLOB PRIMARY KEY, lease INT, revision INT, value BLOB);
+CREATE TABLE IF NOT EXISTS present (
+    key BLOB PRIMARY KEY, lease INT, revision INT, value BLOB);
 CREATE TABLE gone (lease INTEGER PRIMARY KEY);
 """
 """
@@ -255,6 +256,37 @@ class Comparison:
             f" NOT NULL AND (revision IS NULL OR {_DIFFERS}) ORDER BY written"
         )
         return map(Difference._make, rows)
+
+
+class PastStates(Comparison):
+    """
+    A comparison that ignores etcd's present keys. It holds one past state, or compares
+    two: read the later one, call `as_present`, and read the earlier one.
+    """
+
+    _has_both = False
+
+    def leases(self) -> Iterator[int]:
+        """Yield the past leases of the keys that differ between two states."""
+        return super().leases() if self._has_both else iter(())
+
+    def add_range(self, then: Sequence[KeyValue], _now: Sequence[KeyValue], /) -> None:
+        """Record the past keys of a range."""
+        self.add_past(_rows(then, set()))
+
+    def forget(self) -> None:
+        """Discard the state that is being read, to read it from another source."""
+        self._database.execute("DELETE FROM past")
+
+    def as_present(self) -> None:
+        """Let the state that was read take the place of the present."""
+        self._database.executescript(
+            "DELETE FROM past WHERE value IS NULL; DROP TABLE present; DROP TABLE gone;"
+            " ALTER TABLE past RENAME COLUMN written TO revision;"
+            " ALTER TABLE past RENAME TO present"
+        )
+        self._database.executescript(_SCHEMA)
+        self._has_both = True
 
 
 def _rows(items: Iterable[KeyValue], same: set[KeyValue]) -> list[PastRow]:

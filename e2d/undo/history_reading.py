@@ -34,7 +34,7 @@ from e2d.snapshots.reading.backup_store import BackupStore
 from e2d.snapshots.reading.change_log import LogReader
 from e2d.support.services import for_each
 from e2d.undo.comparison import Comparison
-from e2d.undo.key_history import KeyHistory, Moment, Revisions
+from e2d.undo.key_history import ALL_REVISIONS, KeyHistory, Moment, Revisions
 from e2d.undo.kubernetes.object_history import MAX_DELETES, ObjectHistory
 from e2d.undo.past import StoredPast
 from e2d.undo.sources import Backups, ServingCluster
@@ -72,10 +72,8 @@ before they changed.
 One is enough if the recorded changes have no gaps.
 """
 
-_READS_AT_ONCE = 4
+READS_AT_ONCE = 4
 """The number of concurrent reads of single keys; etcd has other clients too."""
-
-_ALL_REVISIONS = Revisions(0, 1 << 62)
 
 
 class _StoredRows(Comparison):
@@ -108,6 +106,9 @@ class HistoryReader:
     :param limit: the last revision to read.
     :ivar earlier: the generations that have used the same revisions, and were not read.
     :ivar span: the revisions that were asked for.
+    :ivar until: the last revision to show. For Kubernetes objects ``span`` goes on,
+        since an incident may go on, or be undone.
+    :ivar oldest: the oldest revision that etcd still had.
     :ivar sources: the revisions that each source has contributed, from first to last.
     :ivar snapshots: the snapshots of the generations that were read, the oldest first.
     :ivar problems: why parts of the history were not read.
@@ -115,15 +116,17 @@ class HistoryReader:
     """
 
     history: KeyHistory
-    _cluster: ServingCluster | None
-    _backups: Backups | None
+    cluster: ServingCluster | None
+    backups: Backups | None
     _wall_clock: Callable[[], datetime]
     generation: int | None = None
-    limit: int = _ALL_REVISIONS.last
+    limit: int = ALL_REVISIONS.last
     earlier: list[int] = field(factory=list, init=False)
     span: Revisions = field(
         default=Revisions(_EMPTY_REVISION, _EMPTY_REVISION), init=False
     )
+    until: int = field(default=ALL_REVISIONS.last, init=False)
+    oldest: int = field(default=_EMPTY_REVISION, init=False)
     sources: dict[str, Revisions] = field(factory=dict, init=False)
     problems: list[str] = field(factory=list, init=False)
     clock_step: int | None = field(default=None, init=False)
@@ -133,9 +136,14 @@ class HistoryReader:
     _key_missing: KeyMissing | None = field(default=None, init=False)
     _opens: Callable[[Revisions], bool] = field(default=lambda _span: True, init=False)
 
-    async def read(self, since: int | datetime) -> None:
-        """Read the changes from a revision on, or from a little before a time."""
-        cluster = self._cluster
+    async def read(
+        self, since: int | datetime, until: int | datetime | None = None
+    ) -> None:
+        """
+        Read the changes between two revisions or times, both included. A time includes
+        every change that may have been on its side.
+        """
+        cluster = self.cluster
         now_at = self._wall_clock()
         after = (
             max(_EMPTY_REVISION, since - 1)
@@ -143,28 +151,41 @@ class HistoryReader:
             else _EMPTY_REVISION
         )
         self.span = Revisions(after, after)
-        oldest = None
         if cluster is not None:
             self._extend_to(cluster.revision)
-            oldest = await oldest_revision(cluster.client, Revision(cluster.revision))
-        if self._backups is not None:
+            newest = Revision(cluster.revision)
+            self.oldest = await oldest_revision(cluster.client, newest)
+        self._end_at(until)
+        if self.backups is not None:
             await self._unless_it_fails(
-                self._begin_with_store(self._backups, since, oldest)
+                self._begin_with_store(self.backups, since, until)
             )
+        self._end_at(until)  # the times are known now
         spares_etcd = self._logged_bytes > _LARGE_LOG_BYTES
-        if spares_etcd and self._backups is not None:
-            await self._unless_it_fails(self._fill(self._backups))
-        if cluster is not None and oldest is not None:
+        if spares_etcd and self.backups is not None:
+            await self._unless_it_fails(self._fill(self.backups))
+        if cluster is not None:
             if self.snapshots:
                 self.history.add_mark(Mark(now_at, now_at, cluster.revision))
-            await self._from_cluster(cluster, oldest)
-        if not spares_etcd and self._backups is not None:
-            await self._unless_it_fails(self._fill(self._backups))
+            await self._from_cluster(cluster)
+        if not spares_etcd and self.backups is not None:
+            await self._unless_it_fails(self._fill(self.backups))
         self.clock_step = self.history.clock_step(self.span.after)
         if isinstance(self.history, ObjectHistory):
-            await self._complete(self.history, oldest or _EMPTY_REVISION)
+            await self._complete(self.history)
 
-    async def _complete(self, history: ObjectHistory, oldest: int) -> None:
+    def _end_at(self, until: int | datetime | None) -> None:
+        """Leave out the changes that are known to be after a revision or time."""
+        last = self.history.last_by(until) if isinstance(until, datetime) else until
+        if last is None:
+            return
+        self.until = min(self.until, last)
+        if not isinstance(self.history, ObjectHistory):
+            self.limit = min(self.limit, last)
+            after = self.span.after
+            self.span = Revisions(after, max(after, min(self.span.last, last)))
+
+    async def _complete(self, history: ObjectHistory) -> None:
         """
         Read the changed Kubernetes objects' earlier values, since the record of a
         delete has no value.
@@ -176,8 +197,8 @@ class HistoryReader:
                 f" {cut}: with --exclude, leave out busy keys such as"
                 f" {history.whole.key.decode(errors='replace')}pods/"
             )
-        if self._cluster is not None:
-            await self._older_from_cluster(self._cluster, history, oldest)
+        if self.cluster is not None:
+            await self._older_from_cluster(self.cluster, history)
         await self._older_from_backups(history)
 
     async def _older_from_backups(self, history: ObjectHistory) -> None:
@@ -191,11 +212,11 @@ class HistoryReader:
         unknown = 0
         for revision, key in history.older(self.span.after):
             is_missing = stored.past_value(key) is None
-            if is_missing and self._backups and fetches < _MAX_FETCHES:
+            if is_missing and self.backups and fetches < _MAX_FETCHES:
                 fetches += 1
                 try:
                     await past.read(
-                        self._backups, revision, self.generation_at(revision)
+                        self.backups, revision, self.generation_at(revision)
                     )
                 except NotRestorable:  # counted below; its advice is for a restore
                     stored.forget()
@@ -215,16 +236,14 @@ class HistoryReader:
             )
 
     async def _older_from_cluster(
-        self, cluster: ServingCluster, history: ObjectHistory, oldest: int
+        self, cluster: ServingCluster, history: ObjectHistory
     ) -> None:
         """
         Read from etcd the earlier values of the changed Kubernetes objects, and add
         them to ``history``. Compacted values are skipped.
-
-        :param oldest: the oldest revision that etcd still has.
         """
         older = [
-            (at, key) for at, key in history.older(self.span.after) if at >= oldest
+            (at, key) for at, key in history.older(self.span.after) if at >= self.oldest
         ]
 
         async def read(place: int) -> None:
@@ -236,7 +255,7 @@ class HistoryReader:
                     history.add_write(key, item.value, item.create_revision)
 
         with cluster.progress("reading earlier values", len(older)) as show:
-            await for_each(range(len(older)), read, _READS_AT_ONCE)
+            await for_each(range(len(older)), read, READS_AT_ONCE)
 
     @property
     def end(self) -> Moment:
@@ -252,7 +271,7 @@ class HistoryReader:
         Whether the requested history was read completely, and changes none of the keys.
         """
         is_whole = not self.problems and not self.history.missing(self.span)
-        entries = self.history.revisions(self.span.after)
+        entries = self.history.revisions(self.span.after, self.until)
         return is_whole and not any(keys.has(entry.key) for entry in entries)
 
     def generation_at(self, revision: int) -> int | None:
@@ -278,9 +297,9 @@ class HistoryReader:
         try:
             await reading
         except (StoreError, UndoError, KeyMissing) as error:
-            if self._cluster is None:
+            if self.cluster is None:
                 raise
-            self._backups = None
+            self.backups = None
             reason = str(error)
             if isinstance(error, KeyMissing):
                 reason = f"{error.reason}; see --key and --unsigned"
@@ -288,15 +307,14 @@ class HistoryReader:
             self.problems.append(Advice(f"{which} backups were not read: ", reason))
 
     async def _begin_with_store(
-        self, backups: Backups, since: int | datetime, oldest: int | None
+        self, backups: Backups, since: int | datetime, until: int | datetime | None
     ) -> None:
         """
         Begin to read the history of keys from the backups: find the revision to start
         at, then read the snapshots' times and the change log.
 
         :param since: the revision or time from which the history is wanted.
-        :param oldest: the oldest revision that etcd still has; None without a running
-            cluster.
+        :param until: likewise, up to which; None for all.
         """
         lines = await backups.ask(lambda histories: histories.lines(self.generation))
         own = lines.pop() if lines else []
@@ -321,16 +339,34 @@ class HistoryReader:
             except ArchiveError:
                 pass  # the damage is reported when that part is read
             self.span = Revisions(after, max(after, self.span.last))
-        if oldest is None:
+        if isinstance(until, datetime):
+            self._end_at(await self._last_by(backups, until))
+        if self.cluster is None:
             newest = max(
                 (name.revision for name in self.snapshots), default=_EMPTY_REVISION
             )
             self._extend_to(newest)
             await self._note_missing(backups)
         elif not await backups.match_cluster():
-            limit = max(oldest, self.span.last - MAX_BACKLOG)
+            limit = max(self.oldest, self.span.last - MAX_BACKLOG)
             self._opens = lambda span: span.after < limit
         await self._from_log(backups)
+
+    async def _last_by(self, backups: Backups, time: datetime) -> int | None:
+        """
+        The last revision that may have been written by a time, if the backups tell it
+        at once. That spares the reading of the later change log.
+        """
+        with suppress(ArchiveError):
+            point = await backups.ask(
+                lambda histories: histories.at(time, self.generation)
+            )
+            following = point.following
+            if point.base in self.snapshots and point.was_idle:
+                return point.revision
+            if point.base in self.snapshots and following and following.began_at > time:
+                return following.revision
+        return None
 
     async def _note_missing(self, backups: Backups) -> None:
         """
@@ -364,8 +400,8 @@ class HistoryReader:
         if self._key_missing is not None:  # only now: later changes may have other keys
             raise self._key_missing
 
-    async def _from_cluster(self, cluster: ServingCluster, oldest: int) -> None:
-        uncompacted = Revisions(max(oldest, self.span.after), self.span.last)
+    async def _from_cluster(self, cluster: ServingCluster) -> None:
+        uncompacted = Revisions(max(self.oldest, self.span.after), self.span.last)
         for after, last in self.history.missing(uncompacted):
             at = after
             with cluster.progress("reading etcd's history", last - after) as show:
@@ -430,7 +466,7 @@ class HistoryReader:
             reader.ahead(wanted),
         ):
             for part in wanted:
-                if self._cluster is None or folder != self._cluster.folder:
+                if self.cluster is None or folder != self.cluster.folder:
                     self._extend_to(part.name.last)
                 try:
                     await reader.read(part.name, partial(self._take, reader))
@@ -473,7 +509,7 @@ class HistoryReader:
                 self._key_missing = error
                 return
             except BaseException:
-                self.history.discard(_ALL_REVISIONS)
+                self.history.discard(ALL_REVISIONS)
                 raise
             self._covered(LOG, span)
             self._logged_bytes += segment.header.records_bytes
@@ -498,7 +534,7 @@ class HistoryReader:
                     backup, self.history.selection, self.history.add
                 )
             except (ArchiveError, StoreError, UndoError) as error:
-                self.history.discard(_ALL_REVISIONS)
+                self.history.discard(ALL_REVISIONS)
                 is_this_snapshot = isinstance(error, ArchiveError | ObjectMissing)
                 if not is_this_snapshot or isinstance(error, KeyMissing):
                     raise
@@ -506,7 +542,7 @@ class HistoryReader:
                 continue
             assert backup.manifest is not None
             self.history.discard(Revisions(0, compacted))
-            self.history.discard(Revisions(self.limit, _ALL_REVISIONS.last))
+            self.history.discard(Revisions(self.limit, ALL_REVISIONS.last))
             last = min(top, backup.manifest.revision)
             self._covered(SNAPSHOTS, Revisions(max(after, compacted), last))
             top = min(top, compacted)

@@ -4,17 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from datetime import UTC, datetime
-from itertools import takewhile
-from typing import NamedTuple
+from itertools import groupby
+from operator import attrgetter
+from typing import Any, NamedTuple
 
 from attrs import evolve, frozen
 
-from e2d.archive.rows import Selection, split_row
+from e2d.archive.rows import Selection, key_in, split_row
 from e2d.archive.segments import TIME_TOLERANCE, Mark
-from e2d.cluster.etcd_keys import AGENTS, PREFIX
+from e2d.cluster.etcd_keys import AGENTS, PREFIX, VOLATILE
 from e2d.model.changes import Change
+from e2d.undo import key_writes
 from e2d.undo.kubernetes.envelope import is_marked
 from e2d.undo.kubernetes.keys import ROOTS, Kubernetes
+from e2d.undo.narrowing import Bounds, bounds_of
 from e2d.undo.temporary_files import require_space, scratch_database
 
 _RUN_REVISIONS = 100
@@ -35,13 +38,15 @@ least this many times as many keys as the previous one.
 
 _SCHEMA = """
 CREATE TABLE changes (revision INTEGER PRIMARY KEY, source INTEGER, puts INTEGER,
-    deletes INTEGER, key BLOB, value BLOB, marked INTEGER);
+    deletes INTEGER, key BLOB, value BLOB, marked INTEGER, lowest BLOB, highest BLOB);
 CREATE TABLE marks (revision INTEGER PRIMARY KEY, began REAL, ended REAL);
 """
 
 _ADD = """
-INSERT INTO changes VALUES (?, ?, ?, ?, ?, ?, ?) ON CONFLICT (revision) DO UPDATE
-SET puts = puts + excluded.puts, deletes = deletes + excluded.deletes
+INSERT INTO changes VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?) ON CONFLICT (revision) DO UPDATE
+SET puts = puts + excluded.puts, deletes = deletes + excluded.deletes,
+  lowest = coalesce(min(lowest, excluded.lowest), lowest, excluded.lowest),
+  highest = coalesce(max(highest, excluded.highest), highest, excluded.highest)
 WHERE source = excluded.source
 """
 """
@@ -68,9 +73,14 @@ key's change. The query must call the row of that change ``c``.
 _MOMENT = f"SELECT revision, {TIMES} FROM (SELECT ? AS revision) AS c"  # noqa: S608 - a constant
 
 _ENTRIES = f"""
-SELECT revision, puts, deletes, key, value, marked, {TIMES}
-FROM changes AS c WHERE revision > ? ORDER BY revision
+SELECT revision, puts, deletes, key, value, marked, lowest, highest, {TIMES}
+FROM changes AS c WHERE revision > ? AND revision <= ? ORDER BY revision
 """  # noqa: S608 - a constant
+
+_LAST_BY = """
+SELECT min(revision) FROM marks
+WHERE revision > (SELECT ifnull(max(revision), 0) FROM marks WHERE began <= ?)
+"""
 
 _CLOCK_STEP = """
 SELECT min(revision) FROM (
@@ -84,6 +94,9 @@ class Revisions(NamedTuple):
 
     after: int
     last: int
+
+
+ALL_REVISIONS = Revisions(0, 1 << 62)
 
 
 class Moment(NamedTuple):
@@ -127,6 +140,8 @@ class HistoryEntry:
     :param before: a time by which that revision was written; None if none is known.
     :param marked_at: the first known revision at which Kubernetes had marked the key
         for deletion; for several keys, the earliest.
+    :param bounds: of the keys that the first revision deletes or marks, apart from
+        e2d's own.
     """
 
     revision: int
@@ -138,6 +153,7 @@ class HistoryEntry:
     after: datetime | None
     before: datetime | None
     marked_at: int | None = None
+    bounds: Bounds = ()
 
     @property
     def marks(self) -> bool:
@@ -177,13 +193,21 @@ class KeyHistory:
     The changes of selected keys, collected from several sources in any order.
 
     :param values: whether to keep the values of puts.
+    :param every_key: whether to keep each write, and not only a revision's first.
+    :ivar writes: each write; None without ``every_key``.
+    :ivar known: the ranges of revisions whose changes have been read, in order.
     """
 
-    def __init__(self, selection: Selection, *, values: bool) -> None:
+    def __init__(
+        self, selection: Selection, *, values: bool, every_key: bool = False
+    ) -> None:
         self.selection = selection
         self._values = values
-        self._database = scratch_database(_SCHEMA)
-        self._known: list[Revisions] = []
+        self._database = scratch_database(_SCHEMA + key_writes.SCHEMA)
+        self.writes = (
+            key_writes.KeyWrites(self._database, values) if every_key else None
+        )
+        self.known: list[Revisions] = []
         self._source = 0
 
     def next_source(self) -> None:
@@ -197,49 +221,46 @@ class KeyHistory:
     def add(self, changes: Iterable[Change]) -> None:
         """Record the changes that concern the selected keys; give them oldest first."""
         require_space(0)
-        self._database.executemany(_ADD, self._rows(changes))
-
-    def _rows(self, changes: Iterable[Change]) -> Iterator[tuple[object, ...]]:
-        """
-        Yield an SQLite row of the key history for each revision that changes selected
-        keys.
-        """
         wanted = self.selection
         # An agent's key is deleted whenever it stops, which is no mistake to undo.
         hidden = () if wanted.key.startswith(PREFIX) else (AGENTS,)
-        roots = wanted.key if isinstance(wanted, Kubernetes) else ROOTS
-        current = None
-        first = tuple[object, ...]()
-        puts = deletes = 0
-        for revision, is_delete, row in changes:
-            if wanted.key not in row:  # much cheaper than to split it
-                continue
-            key, value, _lease = split_row(row)
-            if not wanted.has(key) or key.startswith(hidden):
-                continue
-            if revision != current:
-                if current is not None:
-                    yield current, self._source, puts, deletes, *first
-                kept = value if self._values and not is_delete else None
-                first = key, kept, key.startswith(roots) and is_marked(value)
-                current = revision
-                puts = deletes = 0
-            if is_delete:
-                deletes += 1
-            else:
-                puts += 1
-        if current is not None:
-            yield current, self._source, puts, deletes, *first
+        selected = [
+            change
+            for change in changes
+            if wanted.key in change.row  # much cheaper than to find its key
+            and wanted.has(key := key_in(change.row))
+            and not key.startswith(hidden)
+        ]
+        revisions = groupby(selected, attrgetter("revision"))
+        rows = (self._row(list(together)) for _, together in revisions)
+        self._database.executemany(_ADD, rows)
+        if self.writes is not None:
+            self.writes.add(selected, self._source)
+
+    def _row(self, changes: list[Change]) -> tuple[object, ...]:
+        """The SQLite row that sums up the changes of one revision."""
+        revision, is_delete, row = changes[0]
+        key, value, _lease = split_row(row)
+        roots = self.selection.key if isinstance(self.selection, Kubernetes) else ROOTS
+        marks = key.startswith(roots) and is_marked(value)
+        deleted = [key_in(change.row) for change in changes if change.is_delete]
+        gone = [each for each in deleted if not each.startswith((PREFIX, VOLATILE))]
+        bounds = bounds_of(*gone, *([key] if marks else [])) or (None, None)
+        kept = value if self._values and not is_delete else None
+        puts = len(changes) - len(deleted)
+        return revision, self._source, puts, len(deleted), key, kept, marks, *bounds
 
     def discard(self, span: Revisions) -> None:
         """
         Drop from the key history a range of revisions that the current source (etcd or
         a backup) delivered incompletely.
         """
-        self._database.execute(
-            "DELETE FROM changes WHERE source = ? AND revision > ? AND revision <= ?",
-            (self._source, *span),
-        )
+        for table in ("changes", "key_writes"):
+            self._database.execute(
+                f"DELETE FROM {table} WHERE source = ?"  # noqa: S608 - fixed
+                " AND revision > ? AND revision <= ?",
+                (self._source, *span),
+            )
 
     def add_mark(self, mark: Mark) -> None:
         """
@@ -251,6 +272,15 @@ class KeyHistory:
     def moment(self, revision: int) -> Moment:
         """Look up the times between which a revision was written."""
         return Moment(*self._database.execute(_MOMENT, (revision,)).fetchone())
+
+    def last_by(self, time: datetime) -> int | None:
+        """
+        The last revision that may have been written by a time; None if any may have.
+
+        A mark that is wrongly dated later hides none of those after it.
+        """
+        rows = self._database.execute(_LAST_BY, (time.timestamp(),))
+        return next((revision for (revision,) in rows), None)
 
     def clock_step(self, after: int) -> int | None:
         """
@@ -264,35 +294,37 @@ class KeyHistory:
     def cover(self, span: Revisions) -> None:
         """Record that the history has all changes in a range of revisions."""
         merged: list[Revisions] = []
-        for after, last in sorted([*self._known, span]):
+        for after, last in sorted([*self.known, span]):
             if merged and after <= merged[-1].last:
                 before = merged.pop()
                 merged.append(Revisions(before.after, max(last, before.last)))
             elif after < last:
                 merged.append(Revisions(after, last))
-        self._known = merged
+        self.known = merged
 
     def missing(self, span: Revisions) -> list[Revisions]:
         """The parts of a range of revisions whose changes have not been read yet."""
         at, end = span
         gaps = []
-        for after, last in [*self._known, (end, end)]:
+        for after, last in [*self.known, (end, end)]:
             if at < min(after, end):
                 gaps.append(Revisions(at, min(after, end)))
             at = max(at, last)
         return gaps
 
-    def revisions(self, after: int) -> Iterator[HistoryEntry]:
+    def revisions(
+        self, after: int, until: int = ALL_REVISIONS.last
+    ) -> Iterator[HistoryEntry]:
         """
-        Yield a history entry for each revision above ``after``, without merging nearby
-        deletes into one entry.
+        Yield a history entry for each revision above ``after`` and up to ``until``,
+        without merging nearby deletes into one entry.
 
         An entry also says when Kubernetes had marked its object for deletion. Only a
         revision's first key is tracked for that, since Kubernetes writes one key at a
         time.
         """
         marked: dict[bytes, int] = {}
-        for entry in map(_entry, self._database.execute(_ENTRIES, (after,))):
+        for entry in map(_entry, self._database.execute(_ENTRIES, (after, until))):
             earlier = marked.pop(entry.key, None)
             if entry.puts + entry.deletes > 1:  # a restore, which may have undone marks
                 marked.clear()
@@ -301,14 +333,16 @@ class KeyHistory:
             goes_on = earlier is not None and (entry.marks or entry.deletes)
             yield evolve(entry, marked_at=earlier) if goes_on else entry
 
-    def entries(self, after: int) -> Iterator[HistoryEntry]:
+    def entries(
+        self, after: int, until: int = ALL_REVISIONS.last
+    ) -> Iterator[HistoryEntry]:
         """
-        Yield the history after a revision, oldest first. Revisions that look like one
-        client's loop of deletes become one entry.
+        Yield the history between two revisions, oldest first. Revisions that look like
+        one client's loop of deletes become one entry.
         """
         run = None
         last = None
-        for entry in self.revisions(after):
+        for entry in self.revisions(after, until):
             if run is not None and last is not None and _continues(last, entry):
                 deletes = run.deletes + entry.deletes
                 run = evolve(run, last_revision=entry.revision, deletes=deletes)
@@ -323,10 +357,8 @@ class KeyHistory:
             yield run
 
 
-def _entry(
-    row: tuple[int, int, int, bytes, bytes | None, int, float | None, float | None],
-) -> HistoryEntry:
-    revision, puts, deletes, key, value, marked, after, before = row
+def _entry(row: tuple[Any, ...]) -> HistoryEntry:
+    revision, puts, deletes, key, value, marked, lowest, highest, after, before = row
     return HistoryEntry(
         revision=revision,
         last_revision=revision,
@@ -335,33 +367,57 @@ def _entry(
         key=key,
         value=value,
         marked_at=revision if marked else None,
+        bounds=() if lowest is None else (lowest, highest),
         after=None if after is None else datetime.fromtimestamp(after, UTC),
         before=None if before is None else datetime.fromtimestamp(before, UTC),
     )
 
 
-def beginning(entries: Iterable[HistoryEntry], delete: HistoryEntry) -> int:
+def bulk_of(history: KeyHistory, delete: HistoryEntry) -> Bounds:
     """
-    The first revision of the burst of closely spaced deletes to which ``delete``
-    belongs.
+    The bounds of the keys that an entry deletes or marks.
+
+    Its much smaller revisions do not count: they may be another client's routine.
+    """
+    span = Revisions(delete.revision - 1, delete.last_revision)
+    most = max(entry.deletes for entry in history.revisions(*span))
+    bounds: Bounds = ()
+    for entry in history.revisions(*span):
+        if entry.deletes * _MASS_DELETE_FACTOR >= most:
+            bounds = bounds_of(*bounds, *entry.bounds)
+    return bounds
+
+
+def burst_of(
+    entries: Iterable[HistoryEntry], delete: HistoryEntry
+) -> tuple[int, Bounds]:
+    """
+    Find the burst of closely spaced deletes to which ``delete`` belongs.
 
     A write that marks a Kubernetes object for deletion counts as a delete. Other puts
     in between are ignored.
+
+    :return: its first revision, and the bounds of its keys.
     """
     began = delete.began
+    bounds: Bounds = ()
     last: HistoryEntry | None = None
     puts = 0
-    for entry in takewhile(lambda entry: entry.revision <= delete.revision, entries):
+    for entry in entries:
         if entry.deletes or entry.marked_at:
             goes_on = last and _is_near(
                 last, evolve(entry, revision=entry.revision - puts)
             )
-            began = min(began, entry.began) if goes_on else entry.began
+            if entry.revision <= delete.revision:
+                began = min(began, entry.began) if goes_on else entry.began
+            elif not goes_on:
+                break
+            bounds = bounds_of(*bounds, *entry.bounds) if goes_on else entry.bounds
             last = entry
             puts = 0
         elif entry.is_exact or puts < _RUN_REVISIONS:
             puts += 1
-    return began
+    return began, bounds
 
 
 def _continues(last: HistoryEntry, entry: HistoryEntry) -> bool:

@@ -7,10 +7,10 @@ from collections.abc import Iterable, Sequence
 from e2d.archive.rows import numbers_in, read_varint, split_row
 from e2d.interfaces import KeyValue
 from e2d.model.changes import Change
-from e2d.undo.comparison import Comparison
+from e2d.undo.comparison import PastStates
 
 
-class SpanEnd(Comparison):
+class SpanEnd(PastStates):
     """
     Collects the keys that existed throughout a range of revisions, to tell which others
     were deleted within it.

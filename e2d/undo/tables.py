@@ -7,7 +7,6 @@ neither a table's model nor its encryption key.
 
 from __future__ import annotations
 
-import re
 import sqlite3
 from collections import Counter
 from collections.abc import Iterator
@@ -22,11 +21,10 @@ from e2d.e2db.models.schema import Schema
 from e2d.etcd.key_scan import KeyScan
 from e2d.interfaces import EtcdError
 from e2d.model import Revision
+from e2d.undo.narrowing import TABLE
 from e2d.undo.putting_back import UndoPlan
 from e2d.undo.sources import PAGE_KEYS, ServingCluster
 from e2d.undo.temporary_files import UndoError, require_space, scratch_database
-
-_TABLE = re.compile(rb"/e2db/[^/]+/tables/[^/]+/")
 
 _SCHEMA = "CREATE TABLE keys (key BLOB PRIMARY KEY, revision INT, origin INT)"
 
@@ -87,7 +85,7 @@ async def check_tables(
     :param is_written: whether those writes have already been made.
     """
     # Also tables without writes, since an interrupted run may have written to them.
-    matches = (_TABLE.match(changed.key) for changed in plan.differences(b"/e2db/"))
+    matches = (TABLE.match(changed.key) for changed in plan.differences(b"/e2db/"))
     findings = []
     for prefix in sorted({match[0] for match in matches if match}):
         table = _Table(prefix, plan)

@@ -247,7 +247,6 @@ _MENTIONS = {
     "cli/init/settings.py": {"e2d scale 3", "e2d recover --new-cluster"},
     "cli/init/store.py": {"e2d run", "e2d recover --new-cluster"},
     "cli/keys/commands.py": {"e2d keys history"},
-    "cli/keys/history.py": {"e2d keys diff"},
     "cli/keys/restore_keys.py": {"e2d keys history"},
     "cli/keys/undo_output.py": {"e2d keys history"},
     "cluster/recovery/choosing.py": {"e2d recover --stop"},

@@ -118,6 +118,7 @@ def report(changes, marks, *, root=ROOT, after=1, gap=(0, 0), namespaces=(), **o
         history.add_older(key, before.get(key))
     reader = HistoryReader(history=history, cluster=None, backups=None, wall_clock=0)
     reader.span = Revisions(after, changes[-1].revision)
+    reader.until = options.pop("until", reader.until)
     history.cover(Revisions(0, gap[0]))
     history.cover(Revisions(gap[1], reader.span.last))
 

@@ -53,9 +53,9 @@ def compared(past, present, gone=(), together=1):
     return comparison
 
 
-def put(revision, key, value=b"secret"):
+def put(revision, key, value=b"secret", version=1):
     """As etcd stores it."""
-    row = kv_pb2.KeyValue(key=key, value=value, mod_revision=revision, version=1)
+    row = kv_pb2.KeyValue(key=key, value=value, mod_revision=revision, version=version)
     return Change(revision, is_delete=False, row=row.SerializeToString())
 
 
@@ -72,7 +72,8 @@ def at(seconds):
 
 def history_of(*changes, marks=None, values=False):
     """Of the prefix ``/a``. The marks map revisions to seconds after noon."""
-    history = KeyHistory(Selection(b"/a", is_prefix=True), values=values)
+    keys = Selection(b"/a", is_prefix=True)
+    history = KeyHistory(keys, values=values, every_key=True)
     history.add(changes)
     for revision, seconds in (marks or {}).items():
         history.add_mark(Mark(at(seconds), at(seconds), revision))

@@ -361,5 +361,6 @@ class ReadingTests(ShopCase):
         reader = HistoryReader(
             history=history, cluster=etcd, backups=None, wall_clock=0
         )
-        self.assertNoResult(reader._complete(history, oldest=200))
+        reader.oldest = 200
+        self.assertNoResult(reader._complete(history))
         self.assertEqual(asked, [WEB, PRICES])

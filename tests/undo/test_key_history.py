@@ -95,6 +95,26 @@ class EntryTests(SynchronousTestCase):
         )
 
 
+class UntilTests(SynchronousTestCase):
+    """The end of a history."""
+
+    def test_run_is_cut(self) -> None:
+        """A loop of deletes counts only those up to the end."""
+        history = history_of(*(delete(revision, b"/a") for revision in range(2, 9)))
+        self.assertEqual([each.deletes for each in history.entries(0, 4)], [3])
+
+    def test_time(self) -> None:
+        """A revision is left out only if it is known to be later."""
+        history = history_of(marks={2: 0, 5: 10, 8: 20})
+        found = [history.last_by(at(second)) for second in (-1, 5, 15, 25)]
+        self.assertEqual(found, [2, 5, 8, None])
+
+    def test_wrong_time(self) -> None:
+        """A mark that is dated too late hides nothing."""
+        history = history_of(marks={2: 0, 5: 7200, 8: 20, 9: 30, 12: 40})
+        self.assertEqual(history.last_by(at(25)), 9)
+
+
 class SourceTests(SynchronousTestCase):
     """Several sources of one history."""
 
@@ -105,6 +125,8 @@ class SourceTests(SynchronousTestCase):
         history.next_source()
         history.add([delete(2, b"/a1"), delete(2, b"/a2"), put(3, b"/a")])
         self.assertEqual(lines(history), [(2, 2, 0, 2), (3, 3, 1, 0)])
+        keys = [write.key for write in history.writes.between(0, 9)]
+        self.assertEqual(keys, [b"/a1", b"/a2", b"/a"])
 
     def test_discard(self) -> None:
         """It drops only what the current source has brought in that span."""
@@ -113,6 +135,7 @@ class SourceTests(SynchronousTestCase):
         history.add(put(revision, b"/a") for revision in (2, 3, 4, 5))
         history.discard((0, 4))
         self.assertEqual(lines(history), [(3, 3, 1, 0), (5, 5, 1, 0)])
+        self.assertEqual([e.revision for e in history.writes.between(0, 9)], [3, 5])
 
     @given(st.lists(SPAN, max_size=5), SPAN)
     def test_missing(self, covered, asked) -> None:

@@ -32,13 +32,12 @@ from e2d.interfaces import EtcdRefused, EtcdUnavailable, ISnapshotStore, StoreEr
 from e2d.model import Revision
 from e2d.snapshots.opening import make_store
 from e2d.support.machine.threads import SnapshotThreads
-from e2d.undo.comparison import Comparison
+from e2d.undo.comparison import Comparison, PastStates
 from e2d.undo.kubernetes.keys import ROOTS, Kubernetes
 from e2d.undo.kubernetes_roots import served_roots, stored_roots
 from e2d.undo.past import Comparer, Past, StoredPast
 from e2d.undo.putting_back import Quota
 from e2d.undo.sources import Backups, ServingCluster, look_at_cluster
-from e2d.undo.span import SpanEnd
 from e2d.undo.temporary_files import UndoError, scratch_directory
 
 
@@ -136,12 +135,28 @@ class Session:
         assert self.cluster is not None
         self.require_known(generation)
         comparer = Comparer(
-            cluster=evolve(self.cluster, skips_present=isinstance(comparison, SpanEnd)),
+            cluster=evolve(
+                self.cluster, skips_present=isinstance(comparison, PastStates)
+            ),
             backups=self.backups,
             selection=selection,
             comparison=comparison,
         )
         return await comparer.compare_with(wanted, generation)
+
+    async def read_past(
+        self,
+        selection: Selection,
+        wanted: int | datetime,
+        generation: int | None,
+        states: PastStates,
+    ) -> Past:
+        """Read the selected keys at a past revision or time, even if etcd is down."""
+        if self.cluster is not None:
+            return await self.compare(selection, wanted, generation, states)
+        assert self.backups is not None
+        stored = StoredPast(selection=selection, comparison=states)
+        return await stored.read(self.backups, wanted, generation)
 
     async def require_namespace(self, selection: Kubernetes, searched: str) -> None:
         """
@@ -158,17 +173,9 @@ class Session:
     ) -> tuple[bytes | None, Past]:
         """A key's past value (None if it did not exist), and where that was read."""
         selection = Selection(key, is_prefix=False)
-        comparison = Comparison()
-        if self.cluster is not None:
-            past = await self.compare(selection, wanted, generation, comparison)
-        else:
-            assert self.backups is not None
-            stored = StoredPast(selection=selection, comparison=comparison)
-            past = await stored.read(self.backups, wanted, generation)
-        if past.backup is not None:
-            return comparison.past_value(key), past
-        page = await self.client.page(key, b"", 1, Revision(past.revision))
-        return page.items[0].value if page.items else None, past
+        state = PastStates()
+        past = await self.read_past(selection, wanted, generation, state)
+        return state.past_value(key), past
 
 
 def with_session(

@@ -8,13 +8,11 @@ the certificates and the login of the configuration.
 from __future__ import annotations
 
 from collections.abc import Callable
-from datetime import datetime
 from functools import wraps
 from typing import TYPE_CHECKING, Any
 
 import click
 
-from e2d.archive.rows import Selection
 from e2d.cli.backups.options import (
     KeyOptions,
     Wanted,
@@ -25,7 +23,8 @@ from e2d.cli.config import file_option, file_or_default, json_option, load_or_re
 from e2d.cli.key_access import key_of, with_etcd, word
 from e2d.cli.keys.history import history
 from e2d.cli.keys.options import (
-    command_for,
+    is_before,
+    revision_or_time,
     selection_options,
     values_option,
 )
@@ -79,46 +78,34 @@ def _required_point(command: Callable[..., Any]) -> Callable[..., Any]:
 @keys.command()
 @selection_options(default_prefix="")
 @_required_point
+@click.option(
+    "--to",
+    metavar="T",
+    help="Compare with this later revision, time or age, and not with now.",
+)
 @_until
 @values_option
 @file_option
 @key_options
 @json_option
-def diff(
-    *,
-    selection: Selection,
-    until: int | None,
-    wanted: int | datetime,
-    generation: int | None,
-    values: bool,
-    path: str | None,
-    opening: KeyOptions,
-    as_json: bool,
-) -> None:
+def diff(*, to: str | None, **options: Any) -> None:  # noqa: ANN401 - the fields of Diff
     """
     Show which keys were deleted, changed and added since a revision or time.
 
     The default is all keys. Their past is read from etcd while it has that revision,
-    and else from the backups.
+    and else from the backups. With --to, this also works while etcd is down.
+
+    On a terminal, over 100 keys are summed up by prefix. A pipe gets every key.
     """
     from e2d.cli.backups.session import with_session
-    from e2d.cli.keys.compared_keys import ComparedKeys
-    from e2d.cli.keys.undo_output import print_diff, print_diff_as_json, print_source
+    from e2d.cli.keys.diff import Diff
 
-    async def show(session: Session) -> None:
-        located = await session.locate(selection, generation, wanted)
-        compared = ComparedKeys(session, located, looks_around=False)
-        await compared.read(wanted, generation, until)
-        print_source(compared.past, wanted)
-        if as_json:
-            print_diff_as_json(compared.comparison, compared.past, values=values)
-            return
-        span = Wanted(wanted, generation).arguments
-        span += ["--until", str(until)] if until else []
-        undo = command_for(located, path, opening, "restore", *span)
-        print_diff(compared.comparison, compared.past, values=values, restore=undo)
-
-    with_session(path, opening, show)
+    asked = Diff(to=None if to is None else revision_or_time(to, "--to"), **options)
+    if to is not None and asked.until:
+        raise WrongUsage("give only one of --to and --until")
+    if asked.to == 0 or is_before(asked.to, asked.wanted):
+        raise WrongUsage("--to is before the revision or time to compare it with")
+    with_session(asked.path, asked.opening, asked.run, needs_cluster=to is None)
 
 
 @keys.command()

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from functools import partial
@@ -17,11 +16,12 @@ from e2d.cli.backups.options import (
     Wanted,
     generation_option,
     key_options,
-    parse_moment,
 )
 from e2d.cli.config import file_option, json_option
 from e2d.cli.keys.options import (
     command_for,
+    is_before,
+    revision_or_time,
     selection_options,
     values_option,
 )
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from e2d.cli.keys.undo_output import Addition
     from e2d.undo.history_reading import HistoryReader
 
-DEFAULT_SINCE = "1h"
+_DEFAULT_SPAN = timedelta(hours=1)
 
 _READ_BEFORE_SINCE = timedelta(minutes=5)
 """
@@ -51,9 +51,11 @@ earlier.
 @click.option(
     "--since",
     metavar="T",
-    help="An age such as 10m, a time such as '2026-03-01 14:03:20', or a revision."
-    f" Default: {DEFAULT_SINCE}; without backups, all that etcd has.",
+    help="An age such as 10m, a time such as 14:00 or '2026-03-01 14:03:20', or a"
+    " revision. Default: an hour ago, or before the time of --until; without backups,"
+    " all that etcd has.",
 )
+@click.option("--until", metavar="T", help="Likewise, the end. Default: now.")
 @click.option(
     "--limit",
     type=click.IntRange(0, 1_000_000),
@@ -72,6 +74,7 @@ def history(
     *,
     selection: Selection,
     since: str | None,
+    until: str | None,
     limit: int,
     generation: int | None,
     values: bool,
@@ -85,30 +88,36 @@ def history(
     The changes are read from etcd as far as it has them, and else from the backups.
     Times come from the backups. This also works while etcd is down.
 
+    --values shows each key of a transaction, with its value before and after. That may
+    need a snapshot.
+
     With --kubernetes or --namespace, deletes that belong together are shown as one
     incident, with the command that undoes it.
     """
     from e2d.cli.backups.session import with_session
-    from e2d.cli.keys.history_output import print_history
+    from e2d.cli.keys.history_output import print_history, select_changes
     from e2d.cli.keys.incidents import IncidentReport
     from e2d.undo.kubernetes.object_history import ObjectHistory
+    from e2d.undo.previous_values import read_previous
 
     limit_source = click.get_current_context().get_parameter_source("limit")
-    given = _since(since or DEFAULT_SINCE)
+    given, end = _span(since, until)
     moment = given if isinstance(given, datetime) else None
-    if values and selection.is_prefix and not isinstance(selection, Kubernetes):
-        raise WrongUsage("--values needs a KEY; for a prefix, see `e2d keys diff`")
+    every_key = as_json or (values and not isinstance(selection, Kubernetes))
 
     async def read(session: Session) -> None:
-        if since and moment and session.backups is None:
+        has_time = (since and moment) or isinstance(end, datetime)
+        if has_time and session.backups is None:
             raise WrongUsage(
                 "only the backups know the times of revisions, and snapshot.file is not"
-                " set: give --since a revision, or leave it out"
+                " set: give --since and --until revisions, or leave them out"
             )
         keys = await session.locate(selection, generation)
         if session.cluster and keys.key.startswith(ROOTS) and keys is selection:
             await _note_other_roots(session, keys.key)
-        read_one = partial(_read, session, keys, given, values=values)
+        read_one = partial(
+            _read, session, keys, given, end, values=values, every_key=every_key
+        )
         readers = [await read_one(generation)]
         readers += [await read_one(number) for number in readers[0].earlier]
         reports = {}
@@ -124,12 +133,13 @@ def history(
                     is_earlier=reader is not readers[0],
                 )
                 reports[reader] = await _with_vanished(session, report, readers, given)
+        shown = [select_changes(reader, moment, limit) for reader in readers]
+        for changes in shown:
+            await read_previous(changes.reader, changes.spans)
         print_history(
-            readers,
-            since=moment,
-            limit=limit,
-            diff=lambda revision, number: offer(
-                "diff", keys, Wanted(revision, number).arguments
+            shown,
+            diff=lambda part, revision, number: offer(
+                "diff", part, Wanted(revision, number).arguments
             ),
             as_json=as_json,
             reports=reports,
@@ -157,9 +167,11 @@ async def _read(
     session: Session,
     keys: Selection,
     since: int | datetime,
+    until: int | datetime | None,
     generation: int | None,
     *,
     values: bool,
+    every_key: bool,
 ) -> HistoryReader:
     from e2d.undo.history_reading import HistoryReader
     from e2d.undo.key_history import KeyHistory
@@ -167,10 +179,10 @@ async def _read(
 
     session.require_known(generation)
     if isinstance(keys, Kubernetes):
-        changes: KeyHistory = ObjectHistory(keys, values=values)
+        changes: KeyHistory = ObjectHistory(keys, values=values, every_key=every_key)
         since = since - _READ_BEFORE_SINCE if isinstance(since, datetime) else since
     else:
-        changes = KeyHistory(keys, values=values)
+        changes = KeyHistory(keys, values=values, every_key=every_key)
     reader = HistoryReader(
         history=changes,
         cluster=session.cluster if session.serves(generation) else None,
@@ -178,7 +190,7 @@ async def _read(
         wall_clock=_now,
         generation=generation,
     )
-    await reader.read(since)
+    await reader.read(since, until)
     return reader
 
 
@@ -224,10 +236,17 @@ async def _with_vanished(
     return evolve(built, lines=lines, fields=fields, undo=undo)
 
 
-def _since(text: str) -> int | datetime:
-    if re.fullmatch("[0-9]{1,18}", text):
-        return int(text)
-    return parse_moment(text, _now(), "--since")
+def _span(
+    since: str | None, until: str | None
+) -> tuple[int | datetime, int | datetime | None]:
+    """Read the options ``--since`` and ``--until``."""
+    end = None if until is None else revision_or_time(until, "--until")
+    if not since:
+        return (end if isinstance(end, datetime) else _now()) - _DEFAULT_SPAN, end
+    start = revision_or_time(since, "--since")
+    if is_before(end, start):
+        raise WrongUsage("--until is before --since")
+    return start, end
 
 
 def _now() -> datetime:

@@ -3,15 +3,20 @@
 from __future__ import annotations
 
 import heapq
+import json
+import sys
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import datetime
+from itertools import batched, chain, islice
 from typing import Any
 
 import click
 from attrs import frozen
 
+from e2d.archive.rows import Selection
 from e2d.cli.backups.options import local_time
+from e2d.cli.key_access import word
 from e2d.cli.keys.undo_output import (
     SHOWN,
     Addition,
@@ -20,13 +25,15 @@ from e2d.cli.keys.undo_output import (
     short_key,
 )
 from e2d.cli.keys.values import ValueText
-from e2d.cli.terminal import echo, print_json, print_lines, print_next
+from e2d.cli.terminal import echo, print_lines, print_next
 from e2d.cli.text import Line, Tone
 from e2d.etcd.scratch.tools import ADDED_REVISIONS
 from e2d.status.text import printable
 from e2d.undo.history_reading import HistoryReader
-from e2d.undo.key_history import HistoryEntry, Revisions, beginning
+from e2d.undo.key_history import HistoryEntry, Revisions, bulk_of, burst_of
+from e2d.undo.key_writes import KeyWrite, KeyWrites
 from e2d.undo.kubernetes.keys import ROOTS
+from e2d.undo.narrowing import narrowest
 
 LARGEST_DELETES_SHOWN = 5
 """How many of the largest deletes the history shows, however old they are."""
@@ -34,12 +41,18 @@ LARGEST_DELETES_SHOWN = 5
 LARGE_DELETE_KEYS = 10
 """The number of keys from which a delete is highlighted in the history."""
 
-type DiffCommand = Callable[[int, int | None], str]
-"""Returns the ``e2d keys diff`` command for a revision and a generation."""
+_VALUES_SHOWN = 20
+"""How many keys of one change are shown with their values, on a terminal."""
+
+_LINES_AT_ONCE = 16
+"""How many lines are held in memory. Each may have a value of several megabytes."""
+
+type DiffCommand = Callable[[Selection, int, int | None], str]
+"""Returns the ``e2d keys diff`` command for keys, a revision and a generation."""
 
 
 @frozen(kw_only=True)
-class _ShownChanges:
+class ShownChanges:
     """The part of a key history that is shown: the last changes and largest deletes."""
 
     reader: HistoryReader
@@ -48,12 +61,17 @@ class _ShownChanges:
     deletes: Sequence[HistoryEntry]
     last_mark: HistoryEntry | None
 
+    @property
+    def spans(self) -> list[Revisions]:
+        """The ranges of revisions whose changes are shown. They may overlap."""
+        ends = [(entry, entry) for entry in self.deletes]
+        ends += [(self.last[0], self.last[-1])] if self.last else []
+        return [Revisions(one.revision - 1, other.last_revision) for one, other in ends]
+
 
 def print_history(
-    readers: Sequence[HistoryReader],
+    shown: Sequence[ShownChanges],
     *,
-    since: datetime | None,
-    limit: int,
     diff: DiffCommand,
     as_json: bool,
     reports: Mapping[HistoryReader, Addition],
@@ -62,49 +80,78 @@ def print_history(
     Print the changes to the selected keys or, for Kubernetes, the incidents (groups of
     related deletes).
 
-    :param readers: the requested history, then the histories from before a disk was
+    :param shown: the requested history, then the histories from before a disk was
         rolled back or restored by hand.
     :param diff: makes the suggested command that shows differences.
     :param reports: for keys of Kubernetes, the lines and JSON fields that describe each
         reader's incidents.
     """
 
-    def document(found: _ShownChanges) -> dict[str, Any]:
+    def document(found: ShownChanges) -> dict[str, Any]:
         return _document(found) | reports.get(found.reader, Addition()).fields
 
-    def body(found: _ShownChanges) -> Iterator[Line]:
+    def body(found: ShownChanges) -> Iterator[Line]:
         reader = found.reader
         yield from _source_lines(reader, reader.history.missing(reader.span))
         if reader in reports:
             yield from (Line(printable(line)) for line in reports[reader].lines)
         else:
-            yield from (*_change_lines(found), *_advice(found, diff))
+            yield from chain(_change_lines(found), _advice(found, diff))
 
-    own, *others = (_select(reader, since, limit) for reader in readers)
+    own, *others = shown
     others = [other for other in others if other.count]
-    _print_warnings(readers)
+    _print_warnings([found.reader for found in shown])
     if as_json:
         earlier = [
             {"generation": other.reader.generation, **document(other)}
             for other in others
         ]
-        print_json({**document(own), **({"earlier": earlier} if earlier else {})})
+        _write_json(document(own) | ({"earlier": earlier} if earlier else {}))
+        click.echo()
         return
-    lines = []
-    for other in others:
-        number = other.reader.generation
-        end = other.reader.span.last
-        heading = f"Generation {number}, before a restore, a rollback or a move:"
-        lines += [Line(heading, Tone.CAUTION), *body(other)]
-        lines += [
-            Line("The cluster may lack the last of these changes. To check, run"),
-            Line(f"  {diff(end, number)}"),
-            Line(""),
-        ]
+    before = chain.from_iterable(
+        _earlier_lines(other.reader, body(other), diff) for other in others
+    )
     # The first undo that is printed must be for the cluster as it is now.
-    print_lines([*body(own), *lines] if reports else [*lines, *body(own)])
+    lines = chain(body(own), before) if reports else chain(before, body(own))
+    for some in batched(lines, _LINES_AT_ONCE, strict=False):
+        print_lines(some)
     if undo := reports.get(own.reader, Addition()).undo:
         print_next("undo the newest incident, heeding any caution above", undo)
+
+
+def _earlier_lines(
+    reader: HistoryReader, body: Iterable[Line], diff: DiffCommand
+) -> Iterator[Line]:
+    number = reader.generation
+    heading = f"Generation {number}, before a restore, a rollback or a move:"
+    yield Line(heading, Tone.CAUTION)
+    yield from body
+    yield Line("The cluster may lack the last of these changes. To check, run")
+    yield Line(f"  {diff(reader.history.selection, reader.span.last, number)}")
+    yield Line("")
+
+
+def _write_json(value: object) -> None:
+    """Write JSON in which an iterator is a list, without holding its items."""
+    write = sys.stdout.write
+    if isinstance(value, dict):
+        write("{")
+        for place, (name, item) in enumerate(value.items()):
+            write(f"{', ' if place else ''}{json.dumps(name)}: ")
+            _write_json(item)
+        write("}")
+    elif isinstance(value, list | Iterator):
+        write("[")
+        for place, item in enumerate(value):
+            write(", " if place else "")
+            if isinstance(value, list):
+                _write_json(item)
+            else:
+                write(json.dumps(item))
+        write("]")
+    else:
+        write(json.dumps(value))
 
 
 def _print_warnings(readers: Sequence[HistoryReader]) -> None:
@@ -113,17 +160,20 @@ def _print_warnings(readers: Sequence[HistoryReader]) -> None:
     for revision in filter(None, (reader.clock_step for reader in readers)):
         click.echo(
             f"warning: the times go backwards at revision {revision}, so some of them"
-            " are wrong, and changes from before --since may be shown",
+            " are wrong, and changes outside --since and --until may be shown",
             err=True,
         )
 
 
-def _select(reader: HistoryReader, since: datetime | None, limit: int) -> _ShownChanges:
+def select_changes(
+    reader: HistoryReader, since: datetime | None, limit: int
+) -> ShownChanges:
+    """Choose the last ``limit`` changes since a time, and the largest deletes."""
     last = deque[HistoryEntry](maxlen=limit)
     count = 0
     mark = None
     largest: list[tuple[int, int, HistoryEntry]] = []
-    for entry in reader.history.entries(reader.span.after):
+    for entry in reader.history.entries(reader.span.after, reader.until):
         if reader.clock_step or not entry.precedes(since):
             count += 1
             last.append(entry)
@@ -136,17 +186,18 @@ def _select(reader: HistoryReader, since: datetime | None, limit: int) -> _Shown
                 else:
                     heapq.heappushpop(largest, ranked)
     deletes = [entry for _, _, entry in sorted(largest, reverse=True)]
-    return _ShownChanges(
+    return ShownChanges(
         reader=reader, last=last, count=count, deletes=deletes, last_mark=mark
     )
 
 
-def _document(found: _ShownChanges) -> dict[str, Any]:
+def _document(found: ShownChanges) -> dict[str, Any]:
     reader = found.reader
+    writes = reader.history.writes
     return {
-        "changes": [_entry_document(entry) for entry in found.last],
+        "changes": [_entry_document(entry, writes) for entry in found.last],
         "count": found.count,
-        "largest_deletes": [_entry_document(entry) for entry in found.deletes],
+        "largest_deletes": [_entry_document(entry, writes) for entry in found.deletes],
         "sources": [
             {"source": name, **_span_document(span)}
             for name, span in reader.sources.items()
@@ -155,15 +206,15 @@ def _document(found: _ShownChanges) -> dict[str, Any]:
     }
 
 
-def _change_lines(found: _ShownChanges) -> Iterator[Line]:
+def _change_lines(found: ShownChanges) -> Iterator[Line]:
     shown = sorted({*found.last, *found.deletes}, key=lambda entry: entry.revision)
-    yield from _history_table(shown)
+    yield from _history_table(shown, found.reader.history.writes)
     if left_out := found.count - len(shown):
         changes = "change is" if left_out == 1 else "changes are"
         yield Line(f"{left_out:,} earlier {changes} not shown: see --limit.")
 
 
-def _advice(found: _ShownChanges, diff: DiffCommand) -> Iterator[Line]:
+def _advice(found: ShownChanges, diff: DiffCommand) -> Iterator[Line]:
     reader = found.reader
     top = found.deletes[0] if found.deletes else found.last_mark
     if top is None:
@@ -183,15 +234,19 @@ def _advice(found: _ShownChanges, diff: DiffCommand) -> Iterator[Line]:
     if top.began < top.revision:
         message += f", after a mark for deletion at {top.began}"
     yield Line(f"{message}. To see what is gone, run")
-    yield Line(f"  {diff(top.began - 1, reader.generation_at(top.began - 1))}")
-    began = beginning(reader.history.revisions(reader.span.after), top)
-    if began < top.began:
-        yield Line(
-            f"Other deletes lead up to it, from revision {began} on. If they are"
-            " part of the mistake, also run",
-            Tone.CAUTION,
+    history = reader.history
+    keys = narrowest(history.selection, bulk_of(history, top))
+    yield Line(f"  {diff(keys, top.began - 1, reader.generation_at(top.began - 1))}")
+    began, bounds = burst_of(history.revisions(reader.span.after, reader.until), top)
+    wider = narrowest(history.selection, bounds)
+    if began < top.began or wider != keys:
+        others = (
+            f"Other deletes lead up to it, from revision {began} on"
+            if began < top.began
+            else "Other keys were deleted with it or right after it"
         )
-        yield Line(f"  {diff(began - 1, reader.generation_at(began - 1))}")
+        yield Line(f"{others}. If they are part of the mistake, also run", Tone.CAUTION)
+        yield Line(f"  {diff(wider, began - 1, reader.generation_at(began - 1))}")
 
 
 def _source_lines(
@@ -215,7 +270,9 @@ def _source_lines(
             yield Line(f"No history is available for {_revisions(span)}.", Tone.CAUTION)
 
 
-def _history_table(entries: list[HistoryEntry]) -> Iterator[Line]:
+def _history_table(
+    entries: list[HistoryEntry], writes: KeyWrites | None
+) -> Iterator[Line]:
     if not entries:
         yield Line("No changes were found. --since looks further back.")
     times = [_time(entry) for entry in entries]
@@ -232,8 +289,28 @@ def _history_table(entries: list[HistoryEntry]) -> Iterator[Line]:
         yield Line(
             f"{'!' if is_large else ' '} {text}", Tone.BAD if is_large else Tone.PLAIN
         )
-        if entry.value is not None:
-            yield Line(f"    {values.of(entry.value, indent=4)}")
+        if writes is not None and writes.has_values:
+            yield from map(Line, _value_lines(entry, writes, values))
+
+
+def _value_lines(
+    entry: HistoryEntry, writes: KeyWrites, values: ValueText
+) -> Iterator[str]:
+    """The keys of a change, with their values. A terminal gets only the first ones."""
+    count = entry.puts + entry.deletes
+    shown = _VALUES_SHOWN if sys.stdout.isatty() else count
+    margin = " " * (4 if count == 1 else 6)
+    for write in islice(writes.between(entry.revision - 1, entry.last_revision), shown):
+        if count > 1:
+            yield f"    {'deleted' if write.is_delete else 'put'} {word(write.key)}"
+        if write.previous is None:
+            why = "the key is new" if write.is_new else "the previous value is unknown"
+            yield f"{margin}({why})"
+        for name, value in (("was", write.previous), ("now", write.value)):
+            if value is not None:
+                yield f"{margin}{name}: {values.of(value, indent=len(margin) + 5)}"
+    if count > shown:
+        yield f"    and {count - shown:,} more: to list all keys, add `| cat`"
 
 
 def _time(entry: HistoryEntry) -> str:
@@ -255,7 +332,8 @@ def _describe_change(entry: HistoryEntry) -> str:
     return f"{done}, first {short_key(entry.key)}"
 
 
-def _entry_document(entry: HistoryEntry) -> dict[str, Any]:
+def _entry_document(entry: HistoryEntry, writes: KeyWrites | None) -> dict[str, Any]:
+    assert writes is not None
     return {
         "revision": entry.revision,
         "last_revision": entry.last_revision,
@@ -266,7 +344,30 @@ def _entry_document(entry: HistoryEntry) -> dict[str, Any]:
         **({} if entry.marked_at is None else {"marked_at": entry.marked_at}),
         "first_key": as_base64(entry.key),
         **({} if entry.value is None else {"value": as_base64(entry.value)}),
+        "keys": (
+            _write_document(write, values=writes.has_values)
+            for write in writes.between(entry.revision - 1, entry.last_revision)
+        ),
     }
+
+
+def _write_document(write: KeyWrite, *, values: bool) -> dict[str, Any]:
+    document: dict[str, Any] = {
+        "revision": write.revision,
+        "change": "deleted"
+        if write.is_delete
+        else "added"
+        if write.is_new
+        else "changed",
+        "key": as_base64(write.key),
+    }
+    if values:
+        document |= {
+            "was": as_base64(write.previous),
+            "was_unknown": write.previous is None and not write.is_new,
+            "now": as_base64(write.value),
+        }
+    return document
 
 
 def _span_document(span: Revisions) -> dict[str, int]:

@@ -27,6 +27,7 @@ from e2d.undo.kubernetes.deletions import (
     Deletion,
     Edit,
     Name,
+    Write,
     edits_of,
     find_deletions,
 )
@@ -106,7 +107,7 @@ class IncidentReport:
         edits = (
             edit
             for name, writes in self.history.objects(self.reader.span.after)
-            for edit in edits_of(name, writes)
+            for edit in edits_of(name, filter(self._is_in_time, writes))
             if self._is_wanted(name, edit.last)
             and not (edit.is_new and stem(name) in series)
         )
@@ -210,15 +211,22 @@ class IncidentReport:
         is_old = since and at and at.before and at.before < since.timestamp()
         return not is_old and self.history.selection.has(name.key)
 
+    def _is_in_time(self, write: Write) -> bool:
+        return write.at.revision <= self.reader.until
+
     def _concerns(self, deletions: Sequence[Deletion]) -> bool:
         return any(
-            self._is_wanted(gone.name, gone.ended or gone.back) for gone in deletions
+            self._is_wanted(gone.name, gone.ended or gone.back)
+            and gone.began.revision <= self.reader.until
+            for gone in deletions
         )
 
     @property
     def _same_history(self) -> list[str]:
         generation = Wanted(None, self.reader.generation).arguments
-        return ["--since", str(self.reader.span.after + 1), *generation]
+        after, last = self.reader.span
+        until = ["--until", str(self.reader.until)] if self.reader.until < last else []
+        return ["--since", str(after + 1), *until, *generation]
 
     def _listing(self, prefix: bytes) -> str:
         """The ``e2d keys history`` command that lists each write below a prefix."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Sequence
+from datetime import UTC, datetime
 from functools import wraps
 from os.path import abspath
 from typing import Any
@@ -15,6 +16,7 @@ from e2d.archive.rows import Selection
 from e2d.cli.backups.options import (
     KeyOptions,
     key_arguments,
+    parse_moment,
 )
 from e2d.cli.daemon.files import default_file
 from e2d.cli.key_access import key_of
@@ -27,6 +29,21 @@ from e2d.undo.kubernetes.keys import Kubernetes
 values_option = click.option(
     "--values", is_flag=True, help="Also show values, which may be secrets."
 )
+
+
+def revision_or_time(text: str, option: str) -> int | datetime:
+    """Read the value of an option that takes a revision, an age or a past time."""
+    if re.fullmatch("[0-9]{1,18}", text):
+        return int(text)
+    now_at = datetime.now(UTC)  # noqa: TID251 - a command has no other clock
+    return parse_moment(text, now_at, option)
+
+
+def is_before(one: int | datetime | None, other: int | datetime) -> bool:
+    """Whether both are revisions or both are times, and ``one`` is the earlier."""
+    if isinstance(one, int) and isinstance(other, int):
+        return one < other
+    return isinstance(one, datetime) and isinstance(other, datetime) and one < other
 
 
 def selection_options(

@@ -1,14 +1,12 @@
 """
-The output of ``e2d keys diff``, ``get`` and ``restore``. Keys and values are escaped,
-or base64.
+The output of ``e2d keys get`` and ``restore``, and the parts that ``diff`` and
+``history`` share with them. Keys and values are escaped, or base64.
 """
 
 from __future__ import annotations
 
-import json
 import sys
 from base64 import b64encode
-from collections import Counter
 from collections.abc import Iterator, Sequence
 from datetime import datetime
 from typing import Any
@@ -20,10 +18,8 @@ from e2d.archive.rows import Selection
 from e2d.cli.backups.options import state_lines
 from e2d.cli.key_access import word
 from e2d.cli.keys.repairs import Repair
-from e2d.cli.keys.values import ValueText
 from e2d.cli.terminal import Failed, print_json, print_next
 from e2d.status.text import printable
-from e2d.undo.comparison import Comparison, Difference, Kind
 from e2d.undo.kubernetes.keys import Kubernetes
 from e2d.undo.past import Past
 from e2d.undo.putting_back import MAX_NAMED_KEYS, MAX_OPERATIONS, Fate, Tally
@@ -76,9 +72,6 @@ def as_base64(data: bytes | None) -> str | None:
     return None if data is None else b64encode(data).decode("ascii")
 
 
-# -- diff -----------------------------------------------------------------------------
-
-
 def print_source(past: Past, wanted: int | datetime) -> None:
     """
     Print to standard error which past revision the keys were read at, and whether from
@@ -112,72 +105,13 @@ def print_value(value: bytes) -> None:
     click.echo(value, nl=False)
 
 
-def _past_document(past: Past) -> dict[str, Any]:
+def past_document(past: Past) -> dict[str, Any]:
+    """The JSON fields that say which past state was read, and from where."""
     return {
         "revision": past.revision,
         "generation": past.generation,
         "source": "cluster" if past.backup is None else "store",
     }
-
-
-def _listed(
-    comparison: Comparison, counts: Counter[str]
-) -> Iterator[tuple[str, Difference]]:
-    """
-    Yield the etcd keys that differ from their past state, except e2d's own, and count
-    all differences in ``counts``.
-    """
-    for kind in Kind:
-        for difference in comparison.differences(kind):
-            counts["own" if difference.is_own else kind.value] += 1
-            if not difference.is_own:
-                yield kind.value, difference
-
-
-def print_diff(
-    comparison: Comparison, past: Past, *, values: bool, restore: str
-) -> None:
-    """
-    Print a line for each key that differs from its past state, then the totals.
-
-    :param restore: the command line that puts the deleted keys back.
-    """
-    text = ValueText()
-    counts = Counter[str]()
-    for kind, difference in _listed(comparison, counts):
-        ended = "  (its lease has ended)" if difference.lease_gone else ""
-        sys.stdout.write(f"{kind:8} {word(difference.key)}{ended}\n")
-        if values:
-            for name, value in (("was", difference.was), ("now", difference.now)):
-                if value is not None:
-                    sys.stdout.write(f"    {name}: {text.of(value, indent=9)}\n")
-    sums = ", ".join(f"{counts[kind.value]:,} {kind.value}" for kind in Kind)
-    own = f"; {counts['own']} of e2d's own are left out" if counts["own"] else ""
-    click.echo(f"Keys since {past.title}: {sums}{own}.")
-    if counts[Kind.DELETED.value]:
-        print_next("put the deleted keys back, after a preview", restore)
-
-
-def print_diff_as_json(comparison: Comparison, past: Past, *, values: bool) -> None:
-    """Stream the keys that differ from their past state as one JSON document."""
-    counts = Counter[str]()
-    separator = ""
-    sys.stdout.write(json.dumps(_past_document(past)).removesuffix("}") + ', "keys": [')
-    for kind, difference in _listed(comparison, counts):
-        document = {
-            "change": kind,
-            "key": as_base64(difference.key),
-            "lease_gone": bool(difference.lease_gone),
-        }
-        if values:
-            document |= {
-                "was": as_base64(difference.was),
-                "now": as_base64(difference.now),
-            }
-        sys.stdout.write(separator + json.dumps(document))
-        separator = ", "
-    sums = {name: counts[name] for name in (*(kind.value for kind in Kind), "own")}
-    click.echo(f'], "counts": {json.dumps(sums)}}}')
 
 
 # -- restore --------------------------------------------------------------------------
@@ -276,7 +210,7 @@ class RestoreOutput:
             revision = self._past.revision
             lines.append(_why_none(selection, revision, self._until, existed=existed))
         if self._diff and any(count > SHOWN for count in planned.counts.values()):
-            lines.append(f"To list all keys, run: {self._diff}")
+            lines.append(f"To list all keys, run: {self._diff} | cat")
         has_left = planned.counts[Fate.CHANGED] or planned.counts[Fate.ADDED]
         is_explained = self._until and self._more.fields  # by the recreated objects
         if existed and has_left and not is_explained:
@@ -406,7 +340,7 @@ class RestoreOutput:
         left = (Fate.CHANGED, Fate.ADDED, *_NOT_WRITTEN)
         print_json(
             {
-                **_past_document(self._past),
+                **past_document(self._past),
                 "dry_run": dry_run,
                 "revision_before": None,
                 "undo": None,

@@ -62,8 +62,10 @@ class ObjectHistory(KeyHistory):
 
     selection: Kubernetes
 
-    def __init__(self, selection: Kubernetes, *, values: bool) -> None:
-        super().__init__(selection, values=values)
+    def __init__(
+        self, selection: Kubernetes, *, values: bool, every_key: bool = False
+    ) -> None:
+        super().__init__(selection, values=values, every_key=every_key)
         self.whole = evolve(selection, namespaces=())
         self._database.execute(_SCHEMA)
 

@@ -1,6 +1,7 @@
 """The arguments and the output of ``e2d keys history``, ``diff`` and ``restore``."""
 
 import json
+import re
 import shlex
 from base64 import b64decode
 from contextlib import redirect_stderr, redirect_stdout
@@ -14,10 +15,12 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.archive.rows import Selection
 from e2d.cli.backups.options import KeyOptions
+from e2d.cli.key_access import word
 from e2d.cli.keys.commands import keys
-from e2d.cli.keys.history_output import print_history
+from e2d.cli.keys.diff_output import print_diff, print_diff_as_json
+from e2d.cli.keys.history_output import print_history, select_changes
 from e2d.cli.keys.options import command_for, selection_options
-from e2d.cli.keys.undo_output import RestoreOutput, print_diff, print_diff_as_json
+from e2d.cli.keys.undo_output import RestoreOutput
 from e2d.undo.history_reading import HistoryReader
 from e2d.undo.key_history import Revisions
 from e2d.undo.past import Past
@@ -67,9 +70,16 @@ class UsageTests(SynchronousTestCase):
         self.refused(f"history a --since {'9' * 19}", "--since")
         self.refused(f"history a --since {'0' * 20}{'9' * 20}", "--since")
 
-    def test_values_of_prefix(self) -> None:
-        """The history has only one value for each revision."""
-        self.refused("history --prefix a --values", "needs a KEY")
+    def test_ends(self) -> None:
+        """The end of a span is in the past, and not before its beginning."""
+        self.refused("history a --until soon", "--until")
+        self.refused("history a --since 5 --until 4", "before --since")
+        self.refused("history a --since 5m --until 6m", "before --since")
+        self.refused("diff --revision 5 --to 4", "--to is before")
+        self.refused("diff --time 5m --to 6m", "--to is before")
+        self.refused("diff --time 5m --to 0", "--to is before")
+        self.refused("diff --revision 5 --to '2999-01-01 10:00'", "future")
+        self.refused("diff --revision 5 --to 7 --until 6", "only one of")
 
     def test_no_terminal(self) -> None:
         """A restore that cannot ask needs ``--yes``."""
@@ -104,9 +114,12 @@ class HistoryTests(SynchronousTestCase):
             history=history, cluster=None, backups=None, wall_clock=0
         )
         reader.span = Revisions(*span)
-        options = {"since": since, "limit": limit, "as_json": as_json}
         return printed(
-            print_history, [reader], diff="diff {}".format, reports={}, **options
+            print_history,
+            [select_changes(reader, since, limit)],
+            diff=lambda keys, revision, _: f"diff {revision} {word(keys.key)}",
+            as_json=as_json,
+            reports={},
         )
 
     def test_escaped(self) -> None:
@@ -122,7 +135,7 @@ class HistoryTests(SynchronousTestCase):
         """They are shown only on request."""
         history = history_of(put(2, KEY, VALUE))
         self.assertNotIn("secret", self.shown(history))
-        self.assertNotIn("value", self.shown(history, as_json=True))
+        self.assertNotRegex(self.shown(history, as_json=True), '"(value|was|now)"')
 
     def test_largest_delete(self) -> None:
         """It is shown beyond the limit, with a command for the revision before it."""
@@ -131,14 +144,71 @@ class HistoryTests(SynchronousTestCase):
         self.assertRegex(
             self.shown(history, limit=1),
             r"\A! revision 5 +deleted 10 keys.*\n  revision 9 .*\n3 earlier.*\n"
-            r".*\n  diff 4\n",
+            r".*\n  diff 4 /a\n",
         )
         self.assertIn("1 earlier change is not shown", self.shown(history, limit=3))
 
     def test_put_between_deletes(self) -> None:
         """The revision before all the deletes is offered too."""
         changes = delete(5, b"/a1"), put(6, b"/a"), delete(7, b"/a2"), delete(8, b"/a3")
-        self.assertIn("diff 4\n", self.shown(history_of(*changes)))
+        self.assertIn("diff 4 /a\n", self.shown(history_of(*changes)))
+
+    def suggested(self, *changes):
+        """The revisions and keys of the suggested commands."""
+        text = self.shown(history_of(*changes, marks={1: 0, 999: 1}))
+        return re.findall("  diff (.*)", text)
+
+    def test_narrowest(self) -> None:
+        """The suggestion has the deleted keys, of one revision or of a loop."""
+        keys = [b"/a/orders/%03d" % number for number in range(20)]
+        at_once = [put(5, b"/a/log"), *(delete(5, key) for key in keys)]
+        loop = [delete(revision, key) for revision, key in enumerate(keys, 5)]
+        self.assertEqual(self.suggested(*at_once), ["4 /a/orders/"])
+        self.assertEqual(self.suggested(*loop), ["4 /a/orders/"])
+
+    def test_deletes_beside_it(self) -> None:
+        """They do not widen the suggestion, and are not hidden by it."""
+        orders = [delete(5, b"/a/orders/%03d" % number) for number in range(20)]
+        lock = b"/a/lock"
+        self.assertEqual(
+            self.suggested(*orders, delete(6, lock)), ["4 /a/orders/", "4 /a/"]
+        )
+        self.assertEqual(
+            self.suggested(delete(3, lock), *orders), ["4 /a/orders/", "2 /a/"]
+        )
+        self.assertEqual(self.suggested(*orders, delete(500, lock)), ["4 /a/orders/"])
+
+    def test_every_key(self) -> None:
+        """The JSON has all keys of a transaction, and of a loop of deletes."""
+        changes = put(2, b"/a2"), put(2, b"/a1", version=2), delete(2, b"/a3")
+        history = history_of(*changes, delete(3, b"/a1"), delete(4, KEY))
+        found = json.loads(self.shown(history, as_json=True))["changes"]
+        self.assertEqual(
+            [
+                [(e["revision"], e["change"], b64decode(e["key"])) for e in c["keys"]]
+                for c in found
+            ],
+            [
+                [(2, "added", b"/a2"), (2, "changed", b"/a1"), (2, "deleted", b"/a3")],
+                [(3, "deleted", b"/a1"), (4, "deleted", KEY)],
+            ],
+        )
+
+    def test_previous_values(self) -> None:
+        """A new key, an empty value and an unknown one are told apart."""
+        changes = put(2, b"/a", b""), delete(3, b"/a"), delete(3, b"/a2")
+        history = history_of(*changes, values=True)
+        history.writes.want_previous(1, 3, known_after=1)
+        self.assertRegex(
+            self.shown(history),
+            r"put /a\n +\(the key is new\)\n +now: \n.*\n +deleted /a\n +was: \n"
+            r" +deleted /a2\n +\(the previous value is unknown\)\n",
+        )
+        found = json.loads(self.shown(history, as_json=True))["changes"]
+        self.assertEqual(
+            [(e["was"], e["was_unknown"], e["now"]) for c in found for e in c["keys"]],
+            [(None, False, ""), ("", False, None), (None, True, None)],
+        )
 
     def test_since(self) -> None:
         """A change is left out only if it is known to be older."""
@@ -168,7 +238,7 @@ class DiffTests(SynchronousTestCase):
 
     def test_escaped(self) -> None:
         """A key or a value is one line without control characters."""
-        text = self.shown(partial(print_diff, restore="e2d keys restore"), values=True)
+        text = self.shown(print_diff, values=True)
         self.assertRegex(text, PLAIN)
         self.assertEqual(
             [line.split()[0] for line in text.splitlines()],
@@ -191,7 +261,7 @@ class DiffTests(SynchronousTestCase):
         """They are shown only on request."""
         self.assertNotIn(
             "secret",
-            self.shown(partial(print_diff, restore="e2d keys restore"), values=False),
+            self.shown(print_diff, values=False),
         )
         found = json.loads(self.shown(print_diff_as_json, values=False))
         self.assertEqual({*found["keys"][1]}, {"change", "key", "lease_gone"})

@@ -8,7 +8,7 @@ from io import StringIO
 from e2d.archive.refusals import NotRestorable
 from e2d.archive.retention import RetentionPolicy
 from e2d.archive.rows import Selection
-from e2d.cli.keys.history_output import print_history
+from e2d.cli.keys.history_output import print_history, select_changes
 from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.snapshots.writing.pruning import Pruner
 from e2d.undo.history_reading import HistoryReader
@@ -240,7 +240,8 @@ class SearchTests(StepCase):
             progress=lambda *_bar: nullcontext(int),
             cluster=None,
         )
-        history = KeyHistory(Selection(b"k", is_prefix=False), values=False)
+        key = Selection(b"k", is_prefix=False)
+        history = KeyHistory(key, values=False, every_key=True)
         reader = HistoryReader(
             history=history,
             cluster=None,
@@ -249,14 +250,8 @@ class SearchTests(StepCase):
         )
         result(reader.read(since))
         with redirect_stdout(StringIO()) as out, redirect_stderr(StringIO()) as err:
-            print_history(
-                [reader],
-                since=since,
-                limit=30,
-                diff=None,
-                as_json=True,
-                reports={},
-            )
+            shown = [select_changes(reader, since, 30)]
+            print_history(shown, diff=None, as_json=True, reports={})
         self.assertEqual(json.loads(out.getvalue())["count"], self.revision - revision)
         self.assertIn("backwards", err.getvalue())
 
