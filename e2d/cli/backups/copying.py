@@ -8,14 +8,15 @@ from typing import TYPE_CHECKING
 import click
 from attrs import evolve
 
-from e2d.advice import Advice, Command
+from e2d.advice import ELSEWHERE, Advice, Command
 from e2d.advice.masking import masked_query
 from e2d.advice.problem import Problem
 from e2d.archive.cluster_choice import Histories
-from e2d.archive.errors import ArchiveError
+from e2d.archive.errors import ArchiveError, KeyMissing
+from e2d.archive.names import SnapshotName
 from e2d.cli.backups import access
-from e2d.cli.backups.options import local_time, store_as_of_option
-from e2d.cli.backups.output import progress_bar
+from e2d.cli.backups.options import KeyOptions, local_time, store_as_of_option
+from e2d.cli.backups.output import progress_bar, snapshot_document
 from e2d.cli.config import file_or_default, json_option, load_or_refuse
 from e2d.cli.options import config_option
 from e2d.cli.terminal import Failed, WrongUsage, echo, print_result, run_with_reactor
@@ -24,14 +25,16 @@ from e2d.config.sections.snapshot import Copy, other_scheme, url_problem
 from e2d.snapshots.plugins import has_plugin, store_problem
 from e2d.snapshots.reading.contents import answer, contents_of
 from e2d.snapshots.reading.outline import catalogue_in
-from e2d.status.text import format_count
+from e2d.status.json_form import Document
+from e2d.status.text import format_count, format_size
 
 if TYPE_CHECKING:
     from e2d.archive.history import Point
     from e2d.config.configuration import Configuration
-    from e2d.interfaces import IDaemonReactor
+    from e2d.interfaces import IDaemonReactor, ISnapshotStore
     from e2d.interfaces.snapshot_store import Period
     from e2d.snapshots.writing.copy.run import CopyRun
+    from e2d.support.machine.threads import SnapshotThreads
 
 _PARALLEL_TRANSFERS = 16
 
@@ -61,12 +64,14 @@ _url_option = partial(click.option, metavar="URL", callback=_store_url)
 
 
 @click.command()
+@click.argument("version", required=False)
 @_url_option("--from", "source", help="The store to read. Default: snapshot.file.")
 @_url_option("--to", "target", help="The store to write. Default: snapshot.copy.file.")
 @store_as_of_option
 @config_option(help="The configuration file that says how the stores are reached.")
 @json_option
 def copy(
+    version: str | None,
     source: str | None,
     target: str | None,
     store_as_of: Period | None,
@@ -75,14 +80,43 @@ def copy(
     as_json: bool,
 ) -> None:
     """
-    Copy the backups that another store lacks.
+    Copy the backups that another store lacks, or one snapshot.
 
     No key is needed, and the source is only read. The target can be restored at any
     moment. A copy from snapshot.file to snapshot.copy.file applies
     snapshot.copy.retention; any other copy deletes nothing. With --from or
     --store-as-of, the target is read as well, and its damaged objects are replaced.
+
+    VERSION is a snapshot in e2d snapshot list, or its name. Then only that snapshot is
+    copied, still encrypted, to a location that no cluster uses.
     """
+    if version is not None and target is None:
+        raise WrongUsage("give --to URL: the location to which the snapshot is copied")
     configuration = load_or_refuse(file_or_default(config), needs.COPY).configuration
+    urls = _urls(configuration, source, target)
+    access.require_working_memory()
+    if version is not None:
+        one = partial(_copy_one, configuration, urls, store_as_of, version)
+        print_result(*run_with_reactor(one), as_json=as_json)
+        return
+    is_way_back = source is not None or store_as_of is not None
+    if source and urls[1] != configuration.snapshot.file:
+        echo(_REPAIRS, err=True)
+    work = partial(_run, configuration, urls, store_as_of)
+    try:
+        run, point = run_with_reactor(partial(work, back=is_way_back))
+    except click.Abort:
+        echo("the copy is not complete: run the same command again", err=True)
+        raise
+    if not (is_way_back or target or run.advanced):
+        _check_age(run, configuration.snapshot.copy.interval)
+    _show(run, point, as_json=as_json)
+
+
+def _urls(
+    configuration: Configuration, source: str | None, target: str | None
+) -> tuple[str, str]:
+    """The URLs of the two stores: ``--from`` and ``--to``, or the configured ones."""
     snapshot = configuration.snapshot
     # The commands that e2d prints have a configured URL with its query masked.
     urls = filter(None, (snapshot.file, snapshot.copy.file))
@@ -93,22 +127,76 @@ def copy(
         raise WrongUsage("snapshot.file is not set: give -c FILE or --from URL")
     if to_url is None:
         raise WrongUsage("snapshot.copy.file is not set: give --to URL")
-    is_way_back = source is not None or store_as_of is not None
-    if source and to_url != snapshot.file:
-        echo(_REPAIRS, err=True)
     for url in {from_url, to_url} - {snapshot.file, snapshot.copy.file}:
         if not url.endswith("/"):
             echo(f"note: without a final slash, {url} may mean {url}.e2d/", err=True)
-    access.require_working_memory()
-    work = partial(_run, configuration, (from_url, to_url), store_as_of)
+    return from_url, to_url
+
+
+async def _copy_one(
+    configuration: Configuration,
+    urls: tuple[str, str],
+    as_of: Period | None,
+    version: str,
+    reactor: IDaemonReactor,
+) -> tuple[Document, str]:
+    """Copy one snapshot, and return the result as JSON and as text."""
+    from e2d.snapshots.opening import for_target, make_store_at, require_apart
+    from e2d.snapshots.stores.as_of import store_as_of_time
+    from e2d.snapshots.writing.copy.single import IN_USE, copy_alone
+    from e2d.snapshots.writing.copy.transfers import Transfers, read_manifest
+
+    settings = for_target(configuration, *urls)
+    if urls[1] in {settings.snapshot.file, settings.snapshot.copy.file}:
+        raise Failed(IN_USE.format(masked_query(urls[1])))
+    with access.store_threads(reactor) as pool:
+        await pool.run(partial(require_apart, configuration, *urls))
+        source = make_store_at(configuration, urls[0], pool.run)
+        transfers = Transfers(
+            source=await store_as_of_time(source, as_of),
+            target=make_store_at(settings, urls[1], pool.run),
+            at_once=_PARALLEL_TRANSFERS,
+            reactor=reactor,
+        )
+        name = await _find(configuration, pool, transfers.source, version)
+        try:
+            _content, manifest = await read_manifest(transfers.source, name)
+            with progress_bar("copying", manifest.stored_bytes) as transfers.progress:
+                is_new = await copy_alone(transfers, name)
+        except ArchiveError as error:
+            raise error.about(name.version) from None
+    url = transfers.target.url
+    document = snapshot_document(name, manifest.stored_bytes) | {
+        "revision": manifest.revision,
+        "encrypted": bool(manifest.keys),
+        "copied": is_new,
+    }
+    state = "encrypted" if manifest.keys else "NOT encrypted"
+    what = f"snapshot {name.version} ({format_size(manifest.stored_bytes)}, {state})"
+    restore = Command("e2d snapshot restore", name.version, where=ELSEWHERE)
+    return document, Advice(
+        f"copied {what} to {url}" if is_new else f"{url} has {what} already",
+        "\nTo restore it, set snapshot.file to that URL, and run ",
+        restore,
+        " with the same backup keys" if manifest.keys else "",
+    )
+
+
+async def _find(
+    configuration: Configuration,
+    pool: SnapshotThreads,
+    store: ISnapshotStore,
+    version: str,
+) -> SnapshotName:
+    """Find the snapshot to copy. Keys only check the signature of a name."""
+    opening = KeyOptions(files=(), unsigned=False)
+    fetcher = await access.make_fetcher(
+        configuration, opening, pool, store, only_to_open=True
+    )
     try:
-        run, point = run_with_reactor(partial(work, back=is_way_back))
-    except click.Abort:
-        echo("the copy is not complete: run the same command again", err=True)
-        raise
-    if not (is_way_back or target or run.advanced):
-        _check_age(run, snapshot.copy.interval)
-    _show(run, point, as_json=as_json)
+        return await fetcher.find(version)
+    except KeyMissing as error:
+        raise Failed(f"{error.reason}: give the snapshot's version") from None
 
 
 async def _run(
