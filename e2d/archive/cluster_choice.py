@@ -505,6 +505,8 @@ class Histories:
         if isinstance(wanted, datetime):
             point = self._with_later_backups(self._at_time(wanted, generation))
             is_last = point.may_be_early(wanted) and not point.following
+            if is_last and generation is None:
+                self._require_none_removed(point.base.folder, wanted)
             return self._with_warning(point, generation) if is_last else point
         return self._with_later_backups(
             self._nearest(wanted, generation).at_revision(wanted)
@@ -727,6 +729,32 @@ class Histories:
                 self._require_ended(histories[:index], history, point)
                 return point
         raise histories[0].too_old(f"{moment:%Y-%m-%d %H:%M:%S %Z}")
+
+    def _require_none_removed(self, own: ClusterFolder, moment: datetime) -> None:
+        """
+        Refuse to let the end of ``own`` stand for a time at which a later generation
+        may have served, whose backups of that time have been removed.
+        """
+        catalogue = self._contents.catalogue
+        later = [
+            folder
+            for folder in sorted(catalogue.with_heartbeat)
+            if _continues(folder, own, None) and folder != own
+            if catalogue.has_later(folder.lineage, folder.generation)
+        ]
+        for folder in reversed(later[:MAX_WATCHED]):
+            heartbeat = self.of(folder).heartbeat
+            if heartbeat is None or heartbeat.snapshot is None:
+                continue
+            notes = check.Fields(dict(heartbeat.follows or {}))
+            began_at = notes.if_valid(NOTED_AT, check.utc_time)
+            if began_at <= moment if began_at else folder not in catalogue.folders:
+                before = f"the end of generation {own.generation}"
+                raise NotRestorable(
+                    f"generation {folder.generation} may have served at that time, but"
+                    " the store has no backup of it from then",
+                    [Alternative(before, generation=own.generation)],
+                )
 
     def _require_ended(
         self, earlier: Sequence[History], history: History, point: Point

@@ -159,7 +159,7 @@ def replaced_text(replaced: ReplacedBackups) -> str:
     least = "at least " if replaced.is_partial else ""
     return Advice(
         f"the replaced {subject} {least}{format_size(replaced.stored_bytes)} in the",
-        " store; to free space, run ",
+        " store; to remove the backups that are not kept, run ",
         Command("e2d snapshot prune --generation", str(largest)),
     )
 

@@ -173,12 +173,15 @@ async def _copy_one(
     }
     state = "encrypted" if manifest.keys else "NOT encrypted"
     what = f"snapshot {name.version} ({format_size(manifest.stored_bytes)}, {state})"
-    restore = Command("e2d snapshot restore", name.version, where=ELSEWHERE)
+    fetch = Command(
+        "e2d snapshot fetch", name.version, "--output", "backup.db", where=ELSEWHERE
+    )
+    keys = ", and the backup key" if manifest.keys else ""
     return document, Advice(
         f"copied {what} to {url}" if is_new else f"{url} has {what} already",
-        "\nTo restore it, set snapshot.file to that URL, and run ",
-        restore,
-        " with the same backup keys" if manifest.keys else "",
+        f"\nWith that URL as snapshot.file{keys}, ",
+        fetch,
+        " writes a file that can be restored",
     )
 
 

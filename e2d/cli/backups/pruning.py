@@ -322,27 +322,38 @@ def _removal_lines(removal: Removal, copy_url: str | None) -> Iterator[str]:
             f" ({local_time(last_at)}) can then no longer be restored, compared or"
             " shown as history."
         )
-        if removal.inherited is None:
-            yield (
-                f"WARNING: generation {latest} does not come from a backup of"
-                f" generation {old}, as far as the store tells, so it may lack writes"
-                " that only these backups have."
-            )
-        elif removal.inherited == 0:
-            yield (
-                f"WARNING: generation {latest} comes from a backup before generation"
-                f" {old}, and has NONE of the writes in these backups."
-            )
-        elif removal.inherited < last:
-            yield (
-                f"WARNING: generation {latest} comes from revision {removal.inherited},"
-                f" and LACKS the writes of the later revisions up to {last}."
-            )
+        yield from _lacked_writes(removal, last)
     for mark in removal.kept:
         name = f" ({mark.name})" if mark.name else ""
         yield f"Snapshot {mark.snapshot.version}{name} stays, because it is kept."
     if copy_url and states:
         yield f"Nothing is removed from the copy, {masked_query(copy_url)}."
+
+
+def _lacked_writes(removal: Removal, last: int) -> Iterator[str]:
+    """Say which revisions up to ``last`` the latest generation was restored without."""
+    old = f"generation {removal.replacement.old.generation}"
+    latest = f"generation {removal.replacement.latest.generation}"
+    inherited = removal.inherited
+    if inherited is None:
+        yield (
+            f"WARNING: the store does not tell where {latest} got its data, so it may"
+            " lack writes that only these backups have."
+        )
+    elif inherited == 0:
+        yield f"WARNING: {latest} does not come from {old}, and has NONE of its writes."
+    elif last == inherited + 1 and any(
+        name.revision == inherited for name in removal.snapshots
+    ):
+        yield (
+            f"The restored data lacks only revision {last}, which is normally e2d's"
+            " record of the snapshot before it."
+        )
+    elif inherited < last:
+        yield (
+            f"WARNING: {latest} comes from revision {inherited}, and LACKS the writes"
+            f" of the later revisions up to {last}."
+        )
 
 
 def _document(removal: Removal) -> Document:

@@ -10,6 +10,7 @@ from click.testing import CliRunner
 from e2d.archive.catalogue import catalogue_of
 from e2d.archive.manifest import decode_heartbeat, encode_heartbeat, heartbeat_path
 from e2d.archive.names import SnapshotName
+from e2d.archive.refusals import NotRestorable
 from e2d.cli.backups import access, pruning
 from e2d.cli.daemon import finding
 from e2d.cli.program import program
@@ -154,6 +155,18 @@ class RemovalTests(GenerationCase):
         self.restore(3, SnapshotSource(str(kept)))
         self.assert_restorable()
 
+    def test_time_of_removed(self) -> None:
+        """The first generation's end is not the state at a time of the second."""
+        self.saving.pass_seconds(60)
+        self.log.write(2)
+        moment = self.saving.wall_clock()
+        self.restore(3, SnapshotSource(str(self.new)))
+        self.log.restorable(moment)
+        self.prune("--yes", generation=2)
+        self.assertRaisesRegex(
+            NotRestorable, "generation 2", self.log.restorable, moment
+        )
+
     def test_unreadable_mark(self) -> None:
         """It keeps even a snapshot that has lost its manifest."""
         self.content[self.snapshot.mark] = b"\0"
@@ -230,6 +243,19 @@ class PreviewTests(GenerationCase):
         """It says up to which revision states are lost, and has no warning."""
         preview = self.prune("--dry-run").stdout
         self.assertRegex(preview, f"to {self.last} .* no longer be restored")
+        self.assertNotIn("WARNING", preview)
+
+    def test_only_the_record(self) -> None:
+        """A restore saves a snapshot first, and recording that takes a revision."""
+        for name in self.log.names():
+            if name.folder == self.snapshot.folder:
+                del self.content[str(name)]
+        base = self.old[-1]
+        record = evolve(name, folder=base.folder, first=base.revision + 1)
+        self.content[str(evolve(record, last=record.first))] = b""
+        self.claim(2, SnapshotSource(str(base)))
+        preview = self.prune("--dry-run").stdout
+        self.assertIn("lacks only", preview)
         self.assertNotIn("WARNING", preview)
 
     def test_earlier_moment(self) -> None:

@@ -96,6 +96,7 @@ class GenerationTests(ChoiceCase):
         lose(node)
         node.configure(snapshot=node.keys["snapshot"] | {"file": f"file://{archive}/"})
         self.store.rename(self.mktemp())
+        self.fetch(node, "audit")
         self.snapshot("restore", "audit", "--yes")
         node.start()
         self.assert_colour("red")
