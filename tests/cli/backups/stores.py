@@ -23,7 +23,7 @@ class StoreCase(SynchronousTestCase):
         (self.snapshot,) = log.saving.names()
         pool = SimpleNamespace(run=at_once, reactor=log.saving.clock)
 
-        def with_store(_configuration, run, *_):
+        def with_store(_configuration, run, *_, **__):
             with access.store_errors():
                 return result(run(pool, log.store))
 

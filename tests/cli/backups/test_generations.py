@@ -7,11 +7,15 @@ from itertools import count
 from attrs import evolve
 from click.testing import CliRunner
 
+from twisted.trial.reporter import TestResult
+from twisted.trial.unittest import SynchronousTestCase
+
 from e2d.archive.catalogue import catalogue_of
 from e2d.archive.manifest import decode_heartbeat, encode_heartbeat, heartbeat_path
 from e2d.archive.names import SnapshotName
 from e2d.archive.refusals import NotRestorable
 from e2d.cli.backups import access, pruning
+from e2d.cli.backups.listing import snapshots as listing
 from e2d.cli.daemon import finding
 from e2d.cli.program import program
 from e2d.cli.terminal import Unreachable
@@ -19,6 +23,7 @@ from e2d.cluster.etcd_keys import LINEAGE, encode_lineage
 from e2d.cluster.recovery.documents import proposal_to_json
 from e2d.interfaces import RemovalDenied
 from e2d.model import SnapshotSource
+from e2d.snapshots import writing
 from e2d.snapshots.reading.claims import restore_claim_name
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from e2d.snapshots.reading.marks import FOREVER, Mark
@@ -28,11 +33,13 @@ from e2d.snapshots.writing.copy.transfers import Transfers
 from e2d.status.document import status_of
 from e2d.status.json_form import to_json
 from e2d.status.report import RecoveryReport
+from e2d.status.text import format_size
 from simulation.fake_daemon import serving_report
 from simulation.snapshot_store import MemorySnapshotStore
 from tests.cli.backups.stores import StoreCase
 from tests.cluster.restores import PROPOSAL
-from tests.options import slow
+from tests.options import slow, thorough
+from tests.simulation.changed import load_changed
 from tests.snapshots.saved import OURS
 from tests.snapshots.writing.changes.cases import sealing
 from tests.snapshots.writing.changes.logged import result
@@ -129,6 +136,16 @@ class RemovalTests(GenerationCase):
         self.assertIsNone(self.log.survey().replaced)
         self.assertIn("removed 0 snapshots", self.prune().stdout)
 
+    def test_size_in_list(self) -> None:
+        """``snapshot list`` names the generation's size, while it has backups."""
+        self.patch(listing, "with_store", access.with_store)
+        words = ["snapshot", "list", "-c", "-"]
+        size = json.loads(self.prune("--dry-run", "--json").stdout)["bytes"]
+        shown = CliRunner().invoke(program, words, CONFIG).stdout
+        self.assertIn(f"generation 1 takes {format_size(size)} ", shown)
+        self.prune("--yes")
+        self.assertNotIn("takes", CliRunner().invoke(program, words, CONFIG).stdout)
+
     def test_unconfirmed(self) -> None:
         """A dry run removes nothing, nor does a run without ``--yes`` or a terminal."""
         before = dict(self.content)
@@ -174,6 +191,7 @@ class RemovalTests(GenerationCase):
         self.prune("--yes")
         self.assertIn(self.snapshot.snapshot, self.content)
 
+    @thorough
     def test_interrupted(self) -> None:
         """After each removal the newest state is restorable, and a new run finishes."""
         whole = dict(self.content)
@@ -193,10 +211,10 @@ class RemovalTests(GenerationCase):
             patch.restore()
             if done.exit_code == 0:
                 break
-            self.assertIn("partly removed", done.stderr)
-            self.assert_restorable()
             listed = catalogue_of((name, 1) for name in self.content)
             self.assertEqual(list(listed.traces()), [])
+            self.assertIn("partly removed", done.stderr)
+            self.assert_restorable()
             self.prune("--yes")
             self.assertEqual(len(self.left_of_first()), 1)
         self.assertGreater(allowed, 4)
@@ -366,8 +384,13 @@ class RefusalTests(GenerationCase):
         self.answer_after(lambda: self.claim(3))
         self.assertEqual(self.names(1), self.old)
 
+    def test_rival_at_the_question(self) -> None:
+        """The first generation may come back meanwhile."""
+        self.answer_after(self.goes_on)
+        self.assertEqual(self.names(1), self.old)
+
     def test_ordered_at_the_question(self) -> None:
-        """So is the node."""
+        """The node is asked again, too."""
         ordered = RecoveryReport(order="snapshot")
         self.answer_after(lambda: setattr(self, "recovery", ordered))
         self.assertEqual(self.names(1), self.old)
@@ -387,3 +410,32 @@ class RefusalTests(GenerationCase):
         """A mark is read just before its snapshot would go."""
         self.answer_after(lambda: self.keep(self.snapshot), exit_code=0)
         self.assertEqual(self.names(1), [self.snapshot])
+
+
+@thorough
+class MutantTests(SynchronousTestCase):
+    """The tests above notice when a safeguard is missing."""
+
+    def assert_caught(self, test, old, new) -> None:
+        """A test fails once this text of `old_generations` is replaced."""
+        name = "snapshots.writing.old_generations"
+        changed = load_changed(old, [name], [(name, old, new)], [name])[name]
+        self.patch(writing, "old_generations", changed)
+        outcome = TestResult()
+        test.run(outcome)
+        self.assertEqual(len(outcome.failures), 1, outcome.errors)
+
+    def test_rivals_ignored(self) -> None:
+        """A later generation is taken for a successor."""
+        rivals = "await answer(Histories(contents_of(store, catalogue)).rivals)"
+        self.assert_caught(RefusalTests("test_rival_at_the_question"), rivals, "False")
+
+    def test_damaged_claim_ignored(self) -> None:
+        """A claim that cannot be read is taken for withdrawn."""
+        changed = "if claim.withdrawn or not claim.proposal:"
+        self.assert_caught(RefusalTests("test_claimed"), "if claim.withdrawn:", changed)
+
+    def test_snapshots_first(self) -> None:
+        """The log is removed last."""
+        first = "await pruner.remove(removal.snapshots); done = 0\n"
+        self.assert_caught(RemovalTests("test_interrupted"), "done = 0\n", first)

@@ -13,7 +13,7 @@ from attrs import define, field
 from e2d.advice import Command
 from e2d.archive.catalogue import Catalogue, StoredSnapshot
 from e2d.archive.change_log import LogName
-from e2d.archive.names import SnapshotName
+from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.cli.backups.access import (
     configuration_or_default,
     note_ways_back,
@@ -29,11 +29,13 @@ from e2d.cli.text import Line, Tone, aligned
 from e2d.config import needs
 from e2d.interfaces import ISnapshotStore
 from e2d.model import format_id
+from e2d.model.store import ReplacedBackups
 from e2d.snapshots.reading.backup_store import BackupStore
 from e2d.snapshots.reading.contents import LogRuns, compared_catalogues
 from e2d.snapshots.reading.marks import FOREVER
 from e2d.snapshots.reading.outline import catalogue_in
 from e2d.status.json_form import Document
+from e2d.status.sentences import replaced_text
 from e2d.status.text import format_count, format_size, format_time, printable
 
 if TYPE_CHECKING:
@@ -117,6 +119,7 @@ class _Listing:
     has_original: bool
     _runs: LogRuns = field(factory=LogRuns)
     _counts: Counter[str] = field(factory=Counter)
+    _sizes: Counter[ClusterFolder] = field(factory=Counter)
     _first_unknown: str = ""
     _last_missing: str = ""
 
@@ -140,6 +143,7 @@ class _Listing:
 
     def _count(self, page: Catalogue) -> None:
         self._runs.add(page)
+        self._sizes.update(page.folder_bytes)
         self._counts.update(
             snapshots=len(page.snapshots),
             unread=sum(stored.is_damaged is None for stored in page.snapshots),
@@ -156,12 +160,14 @@ class _Listing:
         return self._runs.restorable(BackupStore(self._store).revision_of)
 
     def remarks(self) -> list[Line]:
-        """The lines about the objects that are neither a snapshot nor a log."""
+        """The lines about old generations, and objects that are no whole backup."""
         lines = []
         if self.has_original:
             lines.append(Line("original  the snapshot that Go e2d wrote"))
         elif not self._counts["snapshots"]:
             lines.append(Line("there are no snapshots"))
+        if replaced := ReplacedBackups.among(self._sizes):
+            lines.append(Line(replaced_text(replaced)))
         lost = f"such as {self._last_missing}: only the manifest (.json) is left"
         foreign = f"such as {printable(self._first_unknown)}"
         unread = "unreadable, or too many"
