@@ -8,6 +8,7 @@ from types import SimpleNamespace
 from attrs import evolve
 from click.testing import CliRunner
 
+from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.archive.errors import ArchiveError
@@ -174,6 +175,28 @@ class TableTests(Case):
         for size in (4, 5, 9):
             self.patch(listing, "PAGE", size)
             self.assertEqual(self.run_command(snapshots.list_snapshots).stdout, whole)
+
+    @slow
+    def test_pages_from_threads(self) -> None:
+        """A directory's pages arrive later, as tuples from a thread."""
+        whole = self.run_command(snapshots.list_snapshots).stdout
+        waiting = []
+
+        def wait():
+            waiting.append(Deferred())
+            return waiting[-1]
+
+        def with_store(_configuration, work, **_):
+            pool = SimpleNamespace(run=at_once)
+            done = Deferred.fromCoroutine(work(pool, self.store))
+            while waiting:
+                waiting.pop().callback(("first", "second"))
+            return self.successResultOf(done)
+
+        self.store.delays["objects"] = wait
+        self.patch(snapshots, "with_store", with_store)
+        self.patch(listing, "PAGE", 9)
+        self.assertEqual(self.run_command(snapshots.list_snapshots).stdout, whole)
 
     def test_unreadable(self) -> None:
         """A store that can only be listed is listed, and nothing is called expired."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from collections import Counter
 from collections.abc import AsyncIterable, AsyncIterator, Sequence
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 import click
@@ -75,10 +76,12 @@ def list_snapshots(
         original = await store.original() is not None
         pages = compared_catalogues(store)
         first = [await anext(pages)]
-        if second := await anext(pages, None):
-            first.append(second)
+        # The default of anext() fails if a Deferred in the generator gives a tuple.
+        with suppress(StopAsyncIteration):
+            first.append(await anext(pages))
+        has_more = len(first) > 1
         # All pages may not fit in memory.
-        outline = await catalogue_in(store) if second else first[0]
+        outline = await catalogue_in(store) if has_more else first[0]
         pruner = make_pruner(configuration, store, pool.run)
         reader = DetailReader(store, pruner, outline)
         listing = _Listing(store, original)
@@ -90,7 +93,7 @@ def list_snapshots(
         if reader.problem:
             unknown = f"warning: some details are not known: {reader.problem}"
             click.echo(printable(unknown), err=True)
-        if await warn_of_missing(store, None if second else outline, store_as_of):
+        if await warn_of_missing(store, None if has_more else outline, store_as_of):
             await note_ways_back(configuration, pool, store)
         elif not (as_json or store_as_of):
             drill = Command("e2d snapshot verify --drill")
