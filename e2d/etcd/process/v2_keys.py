@@ -118,17 +118,17 @@ class _Store:
         """Apply a request from the WAL: see ``etcdserver/apply_v2.go`` of etcd 3.5."""
         fields = dict(protobuf_fields(request))
         path = bytes_value(fields.get(_PATH)).decode(errors="replace")
-        match fields.get(_METHOD):
-            case b"PUT" if not fields.get(_IS_DIRECTORY):
-                self._expiries[path] = integer_field(fields, _EXPIRES) / 1e9
-            case b"POST":  # etcd names the new key below that directory
-                self._expiries[f"{path}/"] = 0
-            case b"DELETE" if not any(map(fields.get, _CONDITIONS)):
-                was_key = self._expiries.pop(path, None) is not None
-                if not was_key and fields.get(_IS_RECURSIVE):
-                    self._delete_below(f"{path}/")
-            case b"SYNC":
-                self._now = integer_field(fields, _TIME) / 1e9
+        method = fields.get(_METHOD)
+        if method == b"PUT" and not fields.get(_IS_DIRECTORY):
+            self._expiries[path] = integer_field(fields, _EXPIRES) / 1e9
+        elif method == b"POST":  # etcd names the new key below that directory
+            self._expiries[f"{path}/"] = 0
+        elif method == b"DELETE" and not any(map(fields.get, _CONDITIONS)):
+            was_key = self._expiries.pop(path, None) is not None
+            if not was_key and fields.get(_IS_RECURSIVE):
+                self._delete_below(f"{path}/")
+        elif method == b"SYNC":
+            self._now = integer_field(fields, _TIME) / 1e9
 
     def _delete_below(self, directory: str) -> None:
         for path in [path for path in self._expiries if path.startswith(directory)]:
