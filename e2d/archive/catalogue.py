@@ -72,6 +72,7 @@ class Catalogue:
     :param log: the objects of change logs.
     :param with_heartbeat: the clusters for which a heartbeat is listed.
     :param has_founding: whether the claim of a bootstrap is listed.
+    :param marks: the snapshots whose mark is listed, even if nothing else of them is.
     """
 
     snapshots: tuple[StoredSnapshot, ...]
@@ -82,6 +83,7 @@ class Catalogue:
     log: tuple[LogObject, ...] = ()
     with_heartbeat: frozenset[ClusterFolder] = frozenset()
     has_founding: bool = False
+    marks: tuple[SnapshotName, ...] = ()
 
     @property
     def folders(self) -> tuple[ClusterFolder, ...]:
@@ -200,7 +202,11 @@ def catalogue_of(objects: Iterable[tuple[str, int]]) -> Catalogue:
         else:
             unfinished.append(name)
     claims = (RESTORE_CLAIM.fullmatch(path) for path in sizes)
+    marks = (
+        path.removesuffix(MARK_SUFFIX) for path in sizes if path.endswith(MARK_SUFFIX)
+    )
     return Catalogue(
+        marks=tuple(filter(None, map(SnapshotName.parse, marks))),
         snapshots=tuple(sorted(snapshots)),
         unfinished=tuple(unfinished),
         unknown=tuple(unknown),

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable, Sequence
 from typing import NamedTuple
 
 from attrs import asdict, evolve, frozen
@@ -15,14 +15,17 @@ from e2d.model.store import ClusterFolder, SnapshotName
 
 _MAX_NAMED = 48
 """
-The maximum number of snapshots in the inventory.
+The maximum number of snapshots in the inventory, and of kept ones.
 
 If there are more, it lists an evenly spaced sample, because the value is limited to
 4096 bytes.
 """
 
+_MAX_LOST_KEPT = 3
+
 _number = check.number(2**63)
 _texts = check.list_of(printable_text)
+_versions = check.list_of(check.matching("[0-9a-f]{8}", "a version"))
 
 
 class Rules(NamedTuple):
@@ -67,6 +70,8 @@ class Inventory:
     :param lost_revision: the last revision that has vanished from the log; 0 if none.
     :param accepted_at: the revision at which a loss was last accepted. Older snapshots
         may be overwritten.
+    :param kept: the short ids of the kept snapshots, also of earlier generations.
+    :param lost_kept: the first of those that have vanished.
     """
 
     store: str
@@ -78,6 +83,8 @@ class Inventory:
     lost: tuple[str, ...] = ()
     lost_revision: int = 0
     accepted_at: int = 0
+    kept: tuple[str, ...] = ()
+    lost_kept: tuple[str, ...] = ()
 
     @property
     def lost_snapshots(self) -> list[SnapshotName]:
@@ -93,6 +100,7 @@ class Inventory:
             if len(lost) > 1:
                 count = f"{len(lost)} snapshots, the oldest"
             parts.append(f"{count} of {lost[0].taken_at:%Y-%m-%d %H:%M:%S} UTC")
+        parts += [f"the kept snapshot {version}" for version in self.lost_kept]
         if self.lost_revision:
             parts.append(f"logged changes up to revision {self.lost_revision}")
         losses = ", and ".join(parts)
@@ -113,11 +121,13 @@ class Inventory:
         Nothing is added while listed backups are missing from the store, since new
         snapshots may then be going to the wrong disk.
         """
-        names = sorted({*self.snapshots, *more})
-        if len(names) > _MAX_NAMED:
-            step = (len(names) - 1) / (_MAX_NAMED - 1)
-            names = [names[round(index * step)] for index in range(_MAX_NAMED)]
-        return self if self.loss else evolve(self, snapshots=tuple(names))
+        names = _sample(sorted({*self.snapshots, *more}))
+        return self if self.loss else evolve(self, snapshots=names)
+
+    def with_kept(self, present: Sequence[str], lost: Collection[str]) -> Inventory:
+        """Copy the inventory with the kept snapshots, or with those that are lost."""
+        kept = self.kept if lost else _sample(present)
+        return evolve(self, kept=kept, lost_kept=tuple(sorted(lost)[:_MAX_LOST_KEPT]))
 
     def up_to(self, newest: SnapshotName) -> Inventory:
         """Copy the inventory, without the backups that came after a snapshot."""
@@ -127,7 +137,7 @@ class Inventory:
             for span in self.spans
             if span.first <= newest.revision
         )
-        return evolve(self, snapshots=snapshots, spans=spans)
+        return evolve(self, snapshots=snapshots, spans=spans, kept=())
 
     def encode(self) -> bytes:
         """
@@ -139,6 +149,8 @@ class Inventory:
         if any(self.rules[5:]):
             record["long_rules"] = self.rules[5:]
         record["snapshots"] = [str(name).rpartition("/")[2] for name in self.snapshots]
+        if not self.kept:
+            del record["kept"], record["lost_kept"]
         return json.dumps(record, sort_keys=True).encode()
 
     @classmethod
@@ -172,7 +184,16 @@ class Inventory:
                 lost=record.required("lost", _texts),
                 lost_revision=record.required("lost_revision", _number),
                 accepted_at=record.get("accepted_at", _number, 0),
+                kept=record.get("kept", _versions, ()),
+                lost_kept=record.get("lost_kept", _versions, ()),
             )
         except InvalidDocument:
             return None
         return inventory if own == folder or inventory.loss else None
+
+
+def _sample[T](items: Sequence[T]) -> tuple[T, ...]:
+    if len(items) <= _MAX_NAMED:
+        return tuple(items)
+    step = (len(items) - 1) / (_MAX_NAMED - 1)
+    return tuple(items[round(index * step)] for index in range(_MAX_NAMED))

@@ -27,7 +27,7 @@ from e2d.archive.names import SnapshotName
 from e2d.archive.passphrase_signatures import with_passphrase_signature
 from e2d.archive.sealing import KEY_BYTES, WrappedKey
 from e2d.formats import fields as check
-from e2d.interfaces import ISnapshotStore, ObjectMissing
+from e2d.interfaces import ISnapshotStore, ObjectMissing, ObjectUnreadable
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from e2d.snapshots.reading.protection import require_signature
 from e2d.snapshots.stores.listing import all_catalogues
@@ -55,7 +55,8 @@ class Mark:
 
     :param is_saved: whether ``e2d snapshot save`` took the snapshot, and not e2d.
     :param until: the end of the keep, or `FOREVER`; None leaves it to the retention.
-    :param serial: rises with each change, so that a copy can tell the later mark.
+    :param serial: rises with each change, so that a copy can tell the later mark. It is
+        0 after a plain ``save``.
     :param damage: why the stored mark is unreadable. The other fields are then unknown.
     :param document: the JSON that the mark was decoded from.
     :param wrapped: what a passphrase derives the key of its signature from.
@@ -144,6 +145,26 @@ async def read_mark(store: ISnapshotStore, snapshot: SnapshotName) -> Mark | Non
         return Mark.decode(snapshot, await read_document(store, snapshot.mark))
     except ObjectMissing:
         return None
+    except ObjectUnreadable as error:  # as if archived: asking again does not help
+        return Mark(snapshot=snapshot, damage=str(error))
+
+
+async def read_marks_of(
+    store: ISnapshotStore, snapshots: Iterable[SnapshotName]
+) -> list[Mark]:
+    """
+    Read the marks of those snapshots that have one, in any order.
+
+    :raises StoreError: one could not be read.
+    """
+    found = []
+
+    async def read(snapshot: SnapshotName) -> None:
+        if mark := await read_mark(store, snapshot):
+            found.append(mark)
+
+    await for_each(snapshots, read, _READS_AT_ONCE)
+    return found
 
 
 async def marks_named(store: ISnapshotStore, name: str) -> list[Mark]:
@@ -152,16 +173,11 @@ async def marks_named(store: ISnapshotStore, name: str) -> list[Mark]:
 
     :raises StoreError: the store did not answer.
     """
-    found = []
-
-    async def read(snapshot: SnapshotName) -> None:
-        if (mark := await read_mark(store, snapshot)) and mark.name == name:
-            found.append(mark)
-
+    marks = []
     async for page in all_catalogues(store):
-        marked = [stored.name for stored in page.snapshots if stored.is_marked]
-        await for_each(marked, read, _READS_AT_ONCE)
-    return found
+        marked = (stored.name for stored in page.snapshots if stored.is_marked)
+        marks += await read_marks_of(store, marked)
+    return [mark for mark in marks if mark.name == name]
 
 
 @frozen

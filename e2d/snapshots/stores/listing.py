@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterable, Sequence
 
+from attrs import evolve
+
 from e2d.archive.catalogue import Catalogue, StoredSnapshot, catalogue_of
 from e2d.archive.names import (
     MANIFEST_SUFFIX,
@@ -78,18 +80,19 @@ async def snapshots_in(
 
 async def first_snapshots(
     store: ISnapshotStore, folder: ClusterFolder
-) -> tuple[list[StoredSnapshot], bool]:
+) -> tuple[Catalogue, bool]:
     """
     List a cluster's oldest snapshots, about `MAX_CHECKED` at most.
 
-    :return: the snapshots, and whether these are all.
+    :return: the complete snapshots and the marks, and whether these are all.
     :raises StoreError: the store did not answer.
     """
-    found: list[StoredSnapshot] = []
+    found = catalogue_of(())
     after: str | None = ""
-    while after is not None and len(found) < MAX_CHECKED:
+    while after is not None and len(found.snapshots) < MAX_CHECKED:
         page, after = await backups_after(store, folder, after)
-        found += page.snapshots
+        snapshots, marks = found.snapshots + page.snapshots, found.marks + page.marks
+        found = evolve(found, snapshots=snapshots, marks=marks)
     return found, after is None
 
 

@@ -306,10 +306,13 @@ class Pruner:
         if await self.marks.keeps(mark, listed):
             return False
         # First the manifest: without it, the rest counts as unfinished.
-        paths = [name.manifest, name.snapshot, *([name.mark] if mark else [])]
-        for path in [] if is_dry else paths:
+        for path in () if is_dry else (name.manifest, name.snapshot):
             with suppress(ObjectMissing):
                 await self._store.remove(path)
+        # The inventory may still have it as kept. The mark or a note says otherwise.
+        if mark and not is_dry and not (mark.serial and await self._note([name])):
+            with suppress(ObjectMissing):
+                await self._store.remove(name.mark)
         return True
 
 
@@ -332,7 +335,8 @@ def _up_to(
     known = {newest: StoredSnapshot(name=newest, stored_bytes=0)}
     listed = (*kept, *page.snapshots)
     known |= {stored.name: stored for stored in listed if stored.name <= newest}
-    incomplete = (*page.unfinished, *page.missing)
+    marks_alone = set(page.marks).difference(stored.name for stored in listed)
+    incomplete = tuple(marks_alone.union(page.unfinished, page.missing))
     return evolve(page, snapshots=tuple(known.values()), unfinished=incomplete)
 
 
@@ -352,7 +356,9 @@ async def pruned_by_command(store: ISnapshotStore, folder: ClusterFolder) -> lis
     return []
 
 
-async def remove_unfinished(store: ISnapshotStore, name: SnapshotName) -> None:
+async def remove_unfinished(
+    store: ISnapshotStore, name: SnapshotName, *, is_marked: bool
+) -> None:
     """
     Remove a snapshot whose manifest could not be written.
 
@@ -362,6 +368,8 @@ async def remove_unfinished(store: ISnapshotStore, name: SnapshotName) -> None:
     """
     if not await exists(store, name.manifest):
         await store.remove(name.snapshot)
+        if is_marked:
+            await store.remove(name.mark)
 
 
 @define(eq=False, repr=False)

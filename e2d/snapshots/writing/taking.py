@@ -80,6 +80,7 @@ from e2d.snapshots.reading.cluster_state import (
 )
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from e2d.snapshots.reading.key_hash import final_hash, hash_keys
+from e2d.snapshots.reading.marks import Mark
 from e2d.snapshots.reading.outline import catalogue_in
 from e2d.snapshots.stores.listing import listed_as
 from e2d.snapshots.stores.stalls import StallWatch, WatchedUpload
@@ -178,6 +179,7 @@ class TakenSnapshot:
     record: LastSnapshot
     unrecorded: str | None = None
     is_newest: bool = False
+    mark: Mark | None = None
 
 
 @define(eq=False, repr=False)
@@ -458,18 +460,20 @@ class SnapshotTaker:
         self,
         state: ClusterState,
         progress: Callable[[int], None] = lambda _done: None,
+        mark_for: Callable[[SnapshotName], Mark] | None = None,
     ) -> TakenSnapshot:
         """
         Take a snapshot now, and record it in etcd.
 
         :param state: what `read_state` has just returned.
         :param progress: called with the number of bytes that etcd has sent so far.
+        :param mark_for: returns the mark of a snapshot that a person has asked for.
         :raises SnapshotFailed: it failed, or a restore would not find it.
         """
         if self._is_exclusive:
             await self._check_lineages(state)
         with as_failure(EtcdError, StoreError, ArchiveError):
-            taken = await self._take(state, progress)
+            taken = await self._take(state, progress, mark_for)
         inventory = None
         if self.inventory is not None:
             inventory = self.inventory.value_with(state, taken.name)
@@ -551,7 +555,10 @@ class SnapshotTaker:
             )
 
     async def _take(
-        self, state: ClusterState, progress: Callable[[int], None]
+        self,
+        state: ClusterState,
+        progress: Callable[[int], None],
+        mark_for: Callable[[SnapshotName], Mark] | None,
     ) -> TakenSnapshot:
         name = self._name(state)
         status = state.status
@@ -589,7 +596,9 @@ class SnapshotTaker:
             ),
         )
         encode = partial(encode_manifest, manifest, keys.signing_key, keys.passphrase)
-        await self._finish(name, await self._run_in_pool(encode))
+        mark = mark_for(name) if mark_for else None
+        signed = await self._run_in_pool(partial(mark.encode, keys)) if mark else None
+        await self._finish(name, await self._run_in_pool(encode), signed)
         self.unlogged.note_snapshot(str(name), keys, auth)
         record = LastSnapshot(
             name=str(name),
@@ -603,18 +612,23 @@ class SnapshotTaker:
             number=1 if before is None else before.number + 1,
             is_encrypted=bool(manifest.keys),
         )
-        return TakenSnapshot(name=name, manifest=manifest, record=record)
+        return TakenSnapshot(name=name, manifest=manifest, record=record, mark=mark)
 
-    async def _finish(self, name: SnapshotName, manifest: bytes) -> None:
+    async def _finish(
+        self, name: SnapshotName, manifest: bytes, mark: bytes | None
+    ) -> None:
         """
-        Write a snapshot's manifest, which comes last since it completes the backup.
+        Write a snapshot's mark, and then its manifest, which completes the backup.
         """
         try:
+            if mark:
+                await self.stalls.wait(self._store.write(name.mark, mark))
             await self.stalls.wait(self._store.write(name.manifest, manifest))
         except StoreError:
             # Retention leaves it until there is a newer backup, which needs the space.
             with suppress(StoreError):
-                await self.stalls.wait(remove_unfinished(self._store, name))
+                removal = remove_unfinished(self._store, name, is_marked=bool(mark))
+                await self.stalls.wait(removal)
             raise
 
     def _name(self, state: ClusterState) -> SnapshotName:

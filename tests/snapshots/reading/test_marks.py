@@ -1,6 +1,7 @@
 """A snapshot's mark: its format, its signature, and when its keep ends."""
 
 from datetime import timedelta
+from pathlib import Path
 
 from attrs import evolve
 
@@ -65,6 +66,14 @@ class FormatTests(SynchronousTestCase):
         self.assertIsNone(self.doubt(signed, keys))
         self.assertIn("signed", self.doubt(signed.replace(b"audit", b"x"), keys))
         self.assertIn("signed", self.doubt(signed, with_passphrase("another one")))
+
+    @slow
+    def test_released(self):
+        """A stored mark stays readable, with both of its signatures."""
+        file = Path(__file__).parents[2] / "fixtures/released/mark-1.json"
+        self.assertEqual(Mark.decode(OWN, file.read_bytes()), MARK)
+        for keys in (SIGNING, with_passphrase("correct horse battery")):
+            self.assertIsNone(self.doubt(file.read_bytes(), keys))
 
     def test_damaged(self):
         """Also a later format is unreadable."""

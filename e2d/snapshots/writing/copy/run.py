@@ -21,7 +21,13 @@ from e2d.archive.manifest import (
     parse_document,
 )
 from e2d.archive.names import FOUNDING_CLAIM, RESTORE_CLAIM, ClusterFolder, SnapshotName
-from e2d.interfaces import ISnapshotStore, ObjectMissing, RemovalDenied, StoreError
+from e2d.interfaces import (
+    ISnapshotStore,
+    ObjectMissing,
+    ObjectUnreadable,
+    RemovalDenied,
+    StoreError,
+)
 from e2d.snapshots.reading.backup_store import BackupStore
 from e2d.snapshots.reading.outline import outline_of
 from e2d.snapshots.stores.listing import listed_as
@@ -191,8 +197,10 @@ class CopyRun:
         try:
             await copy_snapshot(self.transfers, name, replace=True)
             self.kept.append(name)
-        except (ArchiveError, ObjectMissing) as error:
-            self.fail(f"{self._source.store.url}: {name} was not copied: {error}")
+        except (ArchiveError, ObjectMissing, ObjectUnreadable) as error:
+            # No failure: that would keep the target from ever being pruned.
+            text = f"{self._source.store.url}: {name} was not copied: {error}"
+            self.warnings.append(Problem(text))
 
     def _is_behind(self, folder: ClusterFolder) -> bool:
         return _is_later(self._source.beats.get(folder), self._target.beats.get(folder))

@@ -7,7 +7,7 @@ from contextlib import suppress
 
 from e2d.archive.errors import ArchiveError
 from e2d.archive.names import ClusterFolder, SnapshotName
-from e2d.interfaces import ObjectMissing
+from e2d.interfaces import ObjectMissing, ObjectUnreadable
 from e2d.snapshots.reading.marks import Mark, read_mark
 from e2d.snapshots.stores.listing import first_snapshots, listed_as
 from e2d.snapshots.stores.objects import read_document
@@ -57,7 +57,8 @@ async def update_marks(
     listed: list[SnapshotName] = []
     lacking = []
     for folder in folders:
-        snapshots, _is_all = await first_snapshots(transfers.source, folder)
+        first, _is_all = await first_snapshots(transfers.source, folder)
+        snapshots = first.snapshots
         listed += [stored.name for stored in snapshots]
         marked += [stored.name for stored in snapshots if stored.is_marked]
 
@@ -76,7 +77,7 @@ async def update_marks(
 async def _copy_mark(transfers: Transfers, name: SnapshotName) -> None:
     try:
         content = await read_document(transfers.source, name.mark)
-    except ObjectMissing:
+    except (ObjectMissing, ObjectUnreadable):
         return
     held = await read_mark(transfers.target, name)
     if held is None or _replaces(Mark.decode(name, content), held):

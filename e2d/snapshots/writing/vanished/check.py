@@ -16,6 +16,7 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
 from e2d.advice import Command
+from e2d.archive.catalogue import Catalogue
 from e2d.archive.change_log import LogObject
 from e2d.archive.errors import ArchiveError, LaterFormat
 from e2d.archive.names import ClusterFolder, SnapshotName
@@ -33,9 +34,10 @@ from e2d.interfaces import (
 from e2d.model.limits import Usage
 from e2d.snapshots.reading.backup_store import BackupStore
 from e2d.snapshots.reading.cluster_state import ClusterState
-from e2d.snapshots.stores.listing import backups_after
+from e2d.snapshots.stores.listing import MAX_CHECKED, first_snapshots
 from e2d.snapshots.writing.pruning import Pruner, is_whole, pruned_by_command
 from e2d.snapshots.writing.vanished.comparison import Listing, kept
+from e2d.snapshots.writing.vanished.kept import KeptCheck
 
 LAG_SECONDS = 50.0
 """
@@ -43,8 +45,6 @@ Seconds for which a hole in the change log must last before it counts as a loss.
 
 A listing may miss an object during a merge.
 """
-
-_MAX_SNAPSHOTS = 900
 
 _USAGE_SECONDS = 1800.0
 """The age at which a listing's counts are dropped: another node checks by then."""
@@ -93,6 +93,10 @@ class InventoryCheck:
     _unchecked: str | None = field(default=None, init=False)
     _usage: tuple[Usage, ...] = field(default=(), init=False)
     _listed_at: float = field(default=0.0, init=False)
+    _kept: KeptCheck = field(init=False)
+
+    def __attrs_post_init__(self) -> None:
+        self._kept = KeptCheck(self._store)
 
     def usage(self) -> tuple[Usage, ...]:
         """How many objects a recent check has listed, of those that it may list."""
@@ -117,7 +121,7 @@ class InventoryCheck:
         Compare the store with the inventory.
 
         The inventory is rewritten if its record of missing backups has changed, the
-        store has another URL, or the retention is shorter.
+        store has another URL, the retention is shorter, or another snapshot is kept.
 
         :return: whether backups have begun or ceased to be missing. Either calls for a
             new snapshot.
@@ -135,7 +139,8 @@ class InventoryCheck:
             self._log_unchecked(str(error))
             return False
         is_shorter = old.rules.within(new.rules) != old.rules
-        if new.loss != old.loss or new.store != old.store or is_shorter:
+        keeps_more = not set(new.kept).issubset(old.kept)
+        if new.loss != old.loss or new.store != old.store or is_shorter or keeps_more:
             await self._record(state, new)
         self._last_look = _Comparison(state.folder, state.inventory, new)
         if new.loss and not old.loss:
@@ -201,15 +206,16 @@ class InventoryCheck:
         :return: if backups have vanished, the old inventory with those marked as lost;
             otherwise a new one of what the store holds.
         """
-        listing = await self._list(old.folder)
+        listing, first = await self._list(old.folder)
         old = self._adopted(old, listing)
         present, missing = await self._find_snapshots(old, listing)
         hole = listing.hole(old)
-        rest = listing.still_lost(old, present)
-        has_returned = rest != old and not hole
-        if self._has_lasted(hole) or missing or (old.loss and not has_returned):
+        rest = listing.still_lost(await self._kept.compare(old, first), present)
+        has_returned = evolve(rest, kept=old.kept) != old and not hole
+        is_lost = self._has_lasted(hole) or missing or rest.lost_kept
+        if is_lost or (old.loss and not has_returned):
             return rest.with_loss(missing, hole)
-        return await self._renewed(old, listing, present)
+        return evolve(await self._renewed(old, listing, present), kept=rest.kept)
 
     def _adopted(self, old: Inventory, listing: Listing) -> Inventory:
         """
@@ -243,24 +249,22 @@ class InventoryCheck:
         new = evolve(new, spans=spans, bases=bases, accepted_at=old.accepted_at)
         return new.with_snapshots(kept(new, present))
 
-    async def _list(self, folder: ClusterFolder) -> Listing:
-        names: list[SnapshotName] = []
-        after: str | None = ""
-        while after is not None and len(names) < _MAX_SNAPSHOTS:
-            page, after = await backups_after(self._store, folder, after)
-            names += [snapshot.name for snapshot in page.snapshots]
+    async def _list(self, folder: ClusterFolder) -> tuple[Listing, Catalogue]:
+        first, is_all = await first_snapshots(self._store, folder)
+        names = {snapshot.name for snapshot in first.snapshots}
         log = await BackupStore(self._store).log(folder, 0, _is_too_long)
         self._listed_at = self._clock.seconds()
         self._usage = (
-            Usage("checked_snapshots", len(names), _MAX_SNAPSHOTS),
+            Usage("checked_snapshots", len(names), MAX_CHECKED),
             Usage("checked_log_objects", len(log), MAX_LOG_OBJECTS),
         )
-        if after is not None or _is_too_long(log):
+        if not is_all or _is_too_long(log):
             self._log_unchecked(f"{self._store.url} has too many objects to list")
-        return Listing(
-            snapshots=set(names) if after is None else None,
+        listing = Listing(
+            snapshots=names if is_all else None,
             log=None if _is_too_long(log) else log,
         )
+        return listing, first
 
     async def _find_snapshots(
         self, old: Inventory, listing: Listing

@@ -1,0 +1,60 @@
+"""
+Detects that a kept snapshot has vanished, also from an earlier generation.
+
+The inventory has the versions of the kept snapshots. One that is released or pruned
+leaves evidence: a mark that no longer keeps it, and then a note in ``pruned.json``.
+"""
+
+from __future__ import annotations
+
+from attrs import define, field
+
+from e2d.archive.catalogue import Catalogue
+from e2d.archive.names import SnapshotName
+from e2d.cluster.backups.inventory import Inventory
+from e2d.interfaces import ISnapshotStore
+from e2d.snapshots.reading.marks import read_marks_of
+from e2d.snapshots.reading.outline import catalogue_in
+from e2d.snapshots.stores.listing import first_snapshots
+from e2d.snapshots.writing.pruning import is_whole, pruned_by_command
+
+
+@define(eq=False, repr=False)
+class KeptCheck:
+    """
+    Compares the inventory's kept snapshots with the store.
+
+    :ivar _names: those of the last look, to ask for one that a listing lacks.
+    """
+
+    _store: ISnapshotStore
+    _names: set[SnapshotName] = field(factory=set, init=False)
+
+    async def compare(self, old: Inventory, own: Catalogue) -> Inventory:
+        """
+        Return the inventory with the snapshots that are kept now, or are lost.
+
+        :param own: the listing of the inventory's folder.
+        :raises StoreError: the store did not answer.
+        """
+        listings = {old.folder: own}
+        if old.folder.generation > 1:
+            whole = await catalogue_in(self._store)
+            for folder in whole.seen.union(whole.folders):
+                if folder.lineage == old.folder.lineage and folder < old.folder:
+                    listings[folder], _ = await first_snapshots(self._store, folder)
+        listed = {one.name for page in listings.values() for one in page.snapshots}
+        names = self._names.union(*(page.marks for page in listings.values()))
+        kept, released = set(), set()
+        for mark in await read_marks_of(self._store, names):
+            name = mark.snapshot
+            if not (mark.damage or mark.is_in_force(listed)):
+                released.add(name.version)
+            elif name in listed or await is_whole(self._store, name):
+                kept.add(name)
+        self._names = kept
+        versions = [name.version for name in sorted(kept)]
+        lost = set(old.kept).difference(versions, released)
+        for folder in listings if lost else ():
+            lost.difference_update(await pruned_by_command(self._store, folder))
+        return old.with_kept(versions, lost)
