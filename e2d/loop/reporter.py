@@ -8,6 +8,7 @@ from attrs import define, evolve, field, frozen
 
 from zope.interface import implementer
 
+from e2d.cluster.backups.old_pruners import old_pruners
 from e2d.cluster.backups.stored_voters import stored_voters_warnings
 from e2d.cluster.damage import restoring_remedy
 from e2d.cluster.diagnosis.causes import nobody_is_reached, own_problems
@@ -136,7 +137,10 @@ class Reporter(BaseReporter):
             reserved_by=None if holder is None else holder.member.name,
             recovery=recovery_report(situation, self._step_runner.restores),
             restart=restart_report(situation),
-            settings=SettingsReport(differences=tuple(differences(situation))),
+            settings=SettingsReport(
+                differences=tuple(differences(situation)),
+                old_pruners=old_pruners(situation),
+            ),
             other_nodes=other_nodes(situation.peers, ring),
         )
 

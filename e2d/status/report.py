@@ -528,10 +528,12 @@ class SettingsReport:
     The state of the configuration keys on which all nodes should agree.
 
     :param changed: the keys that have changed on this node in the last day.
+    :param old_pruners: the nodes that may prune a kept snapshot; None if not known.
     """
 
     differences: tuple[Difference, ...] = ()
     changed: tuple[str, ...] = ()
+    old_pruners: tuple[str, ...] | None = None
 
 
 @frozen(kw_only=True)

@@ -108,7 +108,7 @@ class ReadsTests(ReadsCase):
                 ],
                 "certificates": [],
                 "limits": [],
-                "settings": ["changed", "differences"],
+                "settings": ["changed", "differences", "old_pruners"],
                 "discovery": None,
                 "restart": None,
                 "reserved_by": None,
