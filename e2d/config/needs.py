@@ -100,3 +100,4 @@ SAVE = Needs(
     (*_SEALING, *_NAME, *_OWN_ETCD, "snapshot.compression", "snapshot.limitRate"),
     strict=True,
 )
+KEEP = Needs((*SAVE.paths, "snapshot.copy"), strict=True)

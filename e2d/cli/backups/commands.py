@@ -10,6 +10,7 @@ from __future__ import annotations
 import click
 
 from e2d.cli.backups.copying import copy
+from e2d.cli.backups.keeping.command import keep
 from e2d.cli.backups.listing.drills import drills
 from e2d.cli.backups.listing.snapshots import list_snapshots
 from e2d.cli.backups.pruning import prune
@@ -23,6 +24,7 @@ from e2d.cli.backups.saving import save
     commands=[
         copy,
         save,
+        keep,
         list_snapshots,
         drills,
         show,

@@ -1,0 +1,1 @@
+"""Names snapshots, and keeps them beyond the retention."""
