@@ -243,6 +243,8 @@ class OutageTests(DaemonTestCase):
         node.serve()
         self.assertEqual(passed(node)["failures"], 0)
         self.assertRegex(node.log(), "drill was skipped: .*could not read")
+        listed = node.e2d("snapshot", "drills").out
+        self.assertRegex(listed, "(?s)passed .* e2d .*keys compared.* 0 failed")
 
 
 BROKEN_TOOL = """#!/bin/sh

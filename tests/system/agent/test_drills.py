@@ -46,7 +46,8 @@ class ClientCertificateTests(Case):
         (member,) = self.plain(secure=True)
         agent = self.agent(member, certs=self.client_only(), snapshot={"drill": ONCE})
         agent.start()
-        passed(agent)
+        version = passed(agent)["verified"]["version"]
+        self.assertRegex(agent.command("snapshot", "drills"), f"passed +{version} +e2d")
 
 
 @long
