@@ -218,14 +218,13 @@ class ManyKeysDeleted:
             keys_left=record.keys_left,
         )
 
-    @property
-    def text(self) -> str:
-        """What has happened, and the command that shows the deletes."""
+    def describe(self, *options: str) -> str:
+        """Say what has happened, and advise ``keys history`` with these options."""
         since = str(self.first_revision)
         return Advice(
             f"Many keys were deleted: {self.keys_left:,} of {self.keys_before:,} were"
             f" left at {format_time(self.deleted_at)}. To see the deletes, run ",
-            Command("e2d keys history --prefix", "", "--since", since),
+            Command("e2d keys history --prefix", "", "--since", since, *options),
         )
 
 

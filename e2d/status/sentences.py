@@ -284,7 +284,8 @@ def restored_rows(status: Status) -> Iterator[str]:
 
 def deleted_rows(status: Status) -> list[str]:
     """The status line on a recent mass delete, if there was one."""
-    return [status.many_keys_deleted.text] if status.many_keys_deleted else []
+    deleted = status.many_keys_deleted
+    return [deleted.describe("--until", str(deleted.last_revision))] if deleted else []
 
 
 def order_rows(status: Status) -> list[str]:

@@ -154,7 +154,7 @@ class MassDeleteTests(EventCase):
         self.assertEqual(self.deleted(), 1)
         event = event_document(self.sent[0])
         self.assertEqual((event["problem"], event["keys_left"]), (False, 500))
-        self.assertIn("`e2d keys history", event["text"])
+        self.assertIn("`e2d keys history --prefix '' --since 54`", event["text"])
         self.assertEqual(self.turn() + self.turn(BLIND), [])
         self.assertEqual(self.deleted(last_revision=70, keys_left=9), 0)
         self.assertEqual(self.deleted(first_revision=80, last_revision=80), 1)

@@ -420,7 +420,8 @@ def _mass_delete(before: Summary | None, now: Summary) -> Change | None:
         return None
     if (deleted := ManyKeysDeleted.of(record, now.at)) is None:
         return None
-    event = _event(now, EventKind.MANY_KEYS_DELETED, deleted.text, **to_json(deleted))
+    text = deleted.describe()  # without an end, since the deletes may go on
+    event = _event(now, EventKind.MANY_KEYS_DELETED, text, **to_json(deleted))
     is_own = record.node == now.node
     return Change((event,), Sender.THIS_NODE if is_own else Sender.ANOTHER_NODE)
 

@@ -44,7 +44,7 @@ class BriefTests(SynchronousTestCase):
 
         for text in (shown(after(59)), shown_in_full(after(59))):
             self.assertRegex(text, "^serving: healthy;.*\nkeys .* 500 of 5,000 ")
-            self.assertIn("e2d keys history --prefix '' --since 54", text)
+            self.assertIn("e2d keys history --prefix '' --since 54 --until 60", text)
         self.assertEqual(shown(after(60)), shown(backed_up()))
         self.assertEqual(shown(after(-60)), shown(backed_up()))
 

@@ -117,6 +117,7 @@ class StoryTests(NodeCase):
         (line,) = re.findall(r"`(e2d keys history [^`]*)`", text)
         shown = shell_at(node.places.machine, node.root, node.environment())(line)
         self.assertRegex(shown.stdout, rf"revision {revision} +deleted 4,500 keys")
+        self.assertIn(f"--prefix /orders/ --revision {revision - 1}", shown.stdout)
         until("the page has the mark", lambda: 'class="deleted"' in page_of(node))
         event = self.assert_sent(revision)
         self.assertFalse(event["problem"])
