@@ -33,7 +33,7 @@ def old_pruners(situation: Situation) -> tuple[str, ...] | None:
         return None
     peers = situation.peers
     later = [peer for peer in peers if peer.state and knows_marks(peer.state.settings)]
-    names = {peer.name for peer in peers if peer.alive and peer not in later}
+    names: set[str] = {peer.name for peer in peers if peer.alive and peer not in later}
     known = {peer.member_id for peer in later}
     names.update(
         view.member.name or format_id(view.member_id)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
+
 from attrs import evolve
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -181,6 +183,30 @@ class MarkTests(SynchronousTestCase):
     def test_ended(self):
         """It goes with its mark."""
         self.mark(self.names[9].taken_at)
+        self.assertEqual(self.left(), 0)
+
+    def test_clock_jumps(self):
+        """Days of snapshots that are dated after the keep's end do not end it."""
+        self.mark(self.own.taken_at + timedelta(days=2557))
+        ahead = [
+            evolve(
+                name,
+                revision=name.revision + 10**6,
+                taken_at=name.taken_at.replace(year=2099),
+            )
+            for name in self.names[:5]
+        ]
+        self.store.content |= objects_of(ahead)
+        self.names += ahead
+        self.assertEqual(self.left(), 3)
+
+    def test_mark_alone(self):
+        """One that e2d 1.6 has left behind is removed, unless it keeps."""
+        del self.store.content[self.own.snapshot], self.store.content[self.own.manifest]
+        self.store.unlisted = set()
+        self.mark(FOREVER)
+        self.assertEqual(self.left(), 1)
+        self.mark(None)
         self.assertEqual(self.left(), 0)
 
     def test_not_signed(self):

@@ -7,6 +7,7 @@ from tests.harness.etcd.lines import newest
 from tests.harness.nodes.agent_commands import CommandCase
 from tests.harness.nodes.clusters import FORMING, POLL
 from tests.harness.nodes.releases import PREVIOUS, install
+from tests.harness.snapshots.change_log import LogCase
 from tests.harness.snapshots.restores import RestoreTestCase, command, save, start
 from tests.harness.watching import until
 from tests.options import long
@@ -123,6 +124,25 @@ class KeepTests(RestoreTestCase):
             f"--to=file://{self.store}/",
         )
         until("it is back", lambda: not warning(), 2 * FORMING, POLL)
+
+
+@long
+class BucketTests(LogCase):
+    """Three nodes on S3, with TLS, users and encryption."""
+
+    def test_named(self) -> None:
+        """One node saves, another renames, and the third finds it by that name."""
+        _cluster, (first, second, third) = self.secured(newest())
+
+        def saved():
+            done = first.e2d("snapshot", "save", "--name=early", "--json")
+            return not done.code and json.loads(done.out)
+
+        version = until("all nodes have told their settings", saved)["version"]
+        snapshot(second, "keep", "early", "--name=audit")
+        self.assertEqual(snapshot(third, "show", "audit")["version"], version)
+        command(third, "snapshot", "verify", "early", code=1)
+        self.assertRegex(command(third, "snapshot", "list").out, "audit .* forever")
 
 
 @long

@@ -32,7 +32,7 @@ _NOT_KNOWN = "cannot tell whether a node of e2d 1.6 would prune the snapshot: "
 def parse_keep(_context: object, _option: object, text: str | None) -> float | None:
     """Read how long to keep a snapshot, in seconds, as a callback of an option."""
     if text is None or text == "forever":
-        return text and inf
+        return inf if text else None
     if years := re.fullmatch(r"([0-9]{1,3}(?:\.[0-9]{1,3})?)y(.*)", text):
         text = f"{ceil(float(years[1]) * _DAYS_A_YEAR)}d{years[2]}"
     try:
