@@ -16,7 +16,7 @@ no retention keeps so much evidence, so `_LONGEST_DOUBT` is enough.
 from __future__ import annotations
 
 import secrets
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from datetime import UTC, datetime, timedelta
 
 from attrs import field, frozen
@@ -71,7 +71,7 @@ class Mark:
     document: Mapping[str, object] = field(factory=dict, eq=False, repr=False)
     wrapped: tuple[WrappedKey, ...] = field(default=(), eq=False, repr=False)
 
-    def is_in_force(self, others: Iterable[SnapshotName]) -> bool:
+    def is_in_force(self, others: Collection[SnapshotName]) -> bool:
         """
         Whether the mark asks to keep its snapshot. See Note [The end of a keep].
 
@@ -79,6 +79,8 @@ class Mark:
         """
         if self.until is None:
             return False
+        if all(name.taken_at <= self.until for name in others):  # the usual, quick case
+            return True
         own = self.snapshot
         dates = [
             name.taken_at
@@ -205,7 +207,7 @@ class MarkCheck:
             return "no key of this node has signed it"
         return None
 
-    async def keeps(self, mark: Mark | None, others: Iterable[SnapshotName]) -> bool:
+    async def keeps(self, mark: Mark | None, others: Collection[SnapshotName]) -> bool:
         """
         Whether a mark keeps its snapshot from every pruning, as one in doubt does.
 

@@ -175,6 +175,8 @@ class WithDaemonTests(RestoreTestCase):
         node.serve()
         cluster.write(node, 1)
         command(node, "snapshot", "save")
+        (mark,) = self.store.glob("*/*/*.bookmark")
+        mark.unlink()  # as if e2d had taken it: a saved one counts apart
         version, written = newest_version(node), dict(cluster.written)
         cluster.write(node, 1)
         command(node, "snapshot", "restore", version, "--yes")
