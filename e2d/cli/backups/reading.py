@@ -254,6 +254,7 @@ def fetch(
     if get is get_chosen:
         text += f", {format_count(written['keys'], 'key')}"
         text += f", {written['excluded']} excluded" if exclude else ""
+        text += "; no history, users or roles"
     print_result(document, text, as_json=as_json)
 
 

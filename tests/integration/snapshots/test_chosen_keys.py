@@ -10,7 +10,9 @@ from pathlib import Path
 from tests.harness.etcd.bare import BareEtcd
 from tests.harness.etcd.etcds import EtcdLine
 from tests.harness.etcd.lines import on_each_line
+from tests.harness.nodes.agents import AgentTestCase
 from tests.harness.nodes.daemon import DaemonTestCase
+from tests.options import long
 
 CHOSEN = ["--prefix", "/shop/", "--prefix", "/config", "--exclude", "/shop/secrets/"]
 
@@ -116,3 +118,25 @@ class ChosenKeysTests(DaemonTestCase):
         found = self.keys(lambda *words: node.etcdctl(*words).out)
         self.assertEqual({k: found[k] for k in found if b"e2d/" not in k}, expected)
         self.assertGreater(self.revision, revision)
+
+
+@long
+class AgentTests(AgentTestCase):
+    """An agent backs up a plain etcd."""
+
+    def test_from_the_log(self) -> None:
+        """It chooses keys at a past revision, and builds a member from such a file."""
+        (member,) = self.plain(secure=True)
+        (agent,) = self.guarded(member)
+        self.put("secret", "planted")
+        revision = self.put("first", "then")
+        self.stored(self.put("first", "now"), agent)
+        past = self.fetched(agent, "--exclude=secret", f"--revision={revision}")
+        self.assertEqual(past, {"first": "then", "second": "2"})
+        file = self.fetch(agent, "--prefix=first")
+        directory = self.etcds.directory / "built"
+        cluster = f"--initial-cluster={member.name}=https://127.0.0.1:1"
+        words = [f"--to-dir={directory}", f"--member={member.name}", cluster]
+        steps = agent.command("snapshot", "restore", str(file), *words)
+        self.assertIn("Authentication is off", steps)
+        self.assertNotIn(b"planted", (directory / "member/snap/db").read_bytes())

@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+import json
+import os
 import shlex
+import shutil
 import subprocess
 import sys
 from pathlib import Path
+
+from twisted.trial.unittest import SkipTest
 
 from tests.docs.pages import blocks
 from tests.harness.manual.pages import Reader, shell_of
@@ -85,6 +90,7 @@ class StagingTests(ClusterTestCase):
         """Staging gets the new value and no secret, stays closed, and keeps no copy."""
         done = self.refresh(greeting)
         self.assertEqual(done.returncode, 0, done.stdout)
+        self.nodes[0].ctl(SHOP, "lock", "/shop/lock", "true")
         for node in self.nodes:
             keys = node.ctl(SHOP, "get", "--prefix", "/shop/").split()
             self.assertEqual(keys, ["/shop/greeting", greeting])
@@ -131,3 +137,25 @@ class StagingTests(ClusterTestCase):
             self.night(greeting)
             until("the watch has ended", lambda watch=watch: watch.poll() is not None)
             self.assertRegex((self.home / greeting).read_text(), "compacted|auth")
+
+    @long
+    def test_with_a_store(self) -> None:
+        """Old generations go, and a lock that production holds comes free."""
+        if not shutil.which("jq", path=os.defpath):
+            raise SkipTest("no jq")
+        store = self.home / "staging"
+        store.mkdir()
+        snapshot = {"file": f"file://{store}/"}
+        self.start_staging(1, etcd={"auth": self.auth}, snapshot=snapshot)
+        (node,) = self.nodes
+        for generation, greeting in enumerate(("first", "second", "third"), 2):
+            lease = self.production.ctl("lease", "grant", "25").split()[1]
+            self.production.ctl("put", f"/shop/lock/{lease}", "", f"--lease={lease}")
+            self.night(greeting)
+            done = shell_of(node)("set -e\n" + blocks(PAGE, "sh")[1])
+            self.assertEqual(done.returncode, 0, done.stdout)
+            listed = json.loads(node.e2d("snapshot", "list", "--json").out)
+            generations = {each["generation"] for each in listed["snapshots"]}
+            self.assertEqual(generations, {generation})
+            self.assertEqual(node.e2d("status").code, 0)
+        self.assertEqual(node.e2d("snapshot", "verify", "--drill").code, 0)
