@@ -255,4 +255,4 @@ class DrillsTests(Case):
         self.store.content[f"{self.folder}/drills-2026-01.ndjson"] += b"\xff"
         done = self.run_command(drills.drills)
         self.assertRegex(done.stdout, f"FAILED +{self.names[0].version} +e2d +n1 +bad")
-        self.assertIn("1 damaged record", done.stderr)
+        self.assertIn("1 damaged line", done.stderr)

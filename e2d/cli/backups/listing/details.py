@@ -92,7 +92,7 @@ class DetailReader:
     async def _add_drills(self, found: dict[SnapshotName, Details]) -> None:
         oldest = min(found, key=lambda name: name.taken_at)
         since = oldest.taken_at - timedelta(days=1)  # the clocks of nodes may differ
-        drills, _damaged = await past_drills(self._store, oldest.folder, since)
+        drills, _unread = await past_drills(self._store, oldest.folder, since)
         last = {drill.version: drill for drill in drills if not drill.of_copy}
         for name, details in found.items():
             if at := details.stored.verified_at:

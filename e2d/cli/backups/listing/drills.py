@@ -15,7 +15,7 @@ from e2d.cli.config import json_option
 from e2d.cli.terminal import print_json, print_lines, print_next
 from e2d.cli.text import Line, Tone, aligned
 from e2d.config import needs
-from e2d.interfaces import ISnapshotStore, ObjectUnreadable
+from e2d.interfaces import ISnapshotStore
 from e2d.model import format_id
 from e2d.snapshots.reading.outline import outline_of
 from e2d.snapshots.restoring.drill.history import PastDrill, past_drills
@@ -66,13 +66,8 @@ async def _read(store: ISnapshotStore, since: datetime) -> tuple[_Clusters, list
     clusters = {}
     unread = []
     for folder in sorted(filter(None, map(ClusterFolder.parse, places))):
-        try:
-            found, damaged = await past_drills(store, folder, since)
-        except ObjectUnreadable as error:
-            unread.append(str(error))
-            continue
-        if damaged:
-            unread.append(f"{folder} has {format_count(damaged, 'damaged record')}")
+        found, problems = await past_drills(store, folder, since)
+        unread += problems
         if found:
             clusters[folder] = found
     return clusters, unread

@@ -21,6 +21,7 @@ from e2d.cli.backups.access import (
     warn_of_missing,
     with_store,
 )
+from e2d.cli.backups.keeping.request import keep_document
 from e2d.cli.backups.listing.details import KEEP, WHO, DetailReader, Details
 from e2d.cli.backups.options import store_as_of_option, store_config_option
 from e2d.cli.backups.output import snapshot_document
@@ -33,7 +34,7 @@ from e2d.model import format_id
 from e2d.model.store import ReplacedBackups
 from e2d.snapshots.reading.backup_store import BackupStore
 from e2d.snapshots.reading.contents import LogRuns, compared_catalogues
-from e2d.snapshots.reading.marks import FOREVER
+from e2d.snapshots.reading.marks import FOREVER, Mark
 from e2d.snapshots.reading.outline import catalogue_in
 from e2d.status.json_form import Document
 from e2d.status.sentences import replaced_text
@@ -248,14 +249,12 @@ def _kept_by(details: Details) -> str:
 
 def _document(details: Details) -> Document:
     stored, mark, drill = details.stored, details.mark, details.drill
-    until = mark and mark.until
     return snapshot_document(stored.name, stored.stored_bytes) | {
         "revision": stored.revision or stored.name.revision,
         "damaged": stored.is_damaged,
         "by_hand": details.by_hand,
-        "label": mark and mark.name,
+        **keep_document(mark or Mark(snapshot=stored.name)),
         "kept_by": details.kept_by,
-        "kept_until": "forever" if until == FOREVER else until and until.isoformat(),
         "encrypted": stored.is_encrypted,
         "drill": drill and {"passed": drill.passed, "at": drill.at.isoformat()},
     }

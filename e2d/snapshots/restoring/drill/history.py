@@ -14,6 +14,7 @@ from collections import deque
 from collections.abc import Callable
 from contextlib import closing, suppress
 from datetime import datetime
+from functools import partial
 from typing import TYPE_CHECKING
 
 from attrs import asdict, define, field, frozen
@@ -24,12 +25,13 @@ from e2d.advice.problem import Problem
 from e2d.archive.errors import ArchiveError
 from e2d.archive.names import DRILLS_NAME, ClusterFolder
 from e2d.formats import fields as check
-from e2d.interfaces import ISnapshotStore, ObjectMissing, StoreError
+from e2d.interfaces import ISnapshotStore, ObjectMissing, ObjectUnreadable, StoreError
 from e2d.snapshots.reading.drill_marks import read_marks
 from e2d.snapshots.stores.adapters import AdaptedStore
 from e2d.snapshots.stores.listing import PAGE
 from e2d.snapshots.stores.objects import read_up_to
 from e2d.snapshots.stores.read_ahead import CallsAhead
+from e2d.status.text import format_count
 
 if TYPE_CHECKING:
     from e2d.snapshots.restoring.drill.trial import DrillResult
@@ -181,14 +183,14 @@ class DrillRecorder:
 
 async def past_drills(
     store: ISnapshotStore, folder: ClusterFolder, since: datetime
-) -> tuple[list[PastDrill], int]:
+) -> tuple[list[PastDrill], list[str]]:
     """
     Read a cluster's drills since a time in UTC.
 
     They include the passes that only ``verified.json`` has: those of e2d 1.6, and those
     of a copy, if the store is one.
 
-    :return: the drills, the oldest first, and the number of damaged lines.
+    :return: the drills, the oldest first, and why others are left out.
     :raises StoreError: the store did not answer.
     """
     prefix = f"{folder}/drills-"
@@ -199,21 +201,30 @@ async def past_drills(
         if DRILLS_NAME.fullmatch(stored.name.removeprefix(f"{folder}/"))
         and stored.name >= _path(folder, since)
     ]
-    months = CallsAhead(
-        lambda path: _read_lines(store, path), [(path, 0) for path in paths]
-    )
+    drills: list[PastDrill] = []
+    unread = []
+    months = CallsAhead(partial(_read_lines, store), [(path, 0) for path in paths])
     with closing(months):
-        lines = [line for path in paths for line in await months.result(path)]
-    drills = list(filter(None, map(PastDrill.decode, lines)))
-    damaged = len(lines) - len(drills)
+        for path in paths:
+            try:
+                found = [PastDrill.decode(line) for line in await months.result(path)]
+            except ObjectUnreadable as error:  # an old month may be archived
+                unread.append(str(error))
+                continue
+            drills += filter(None, found)
+            if damaged := found.count(None):
+                unread.append(f"{path} has {format_count(damaged, 'damaged line')}")
     known = {(drill.version, drill.at) for drill in drills}
-    drills += [
-        PastDrill(at=at, passed=True, version=version)
-        for version, at in (await read_marks(store, folder)).items()
-        if (version, at) not in known
-    ]
+    try:
+        drills += [
+            PastDrill(at=at, passed=True, version=version)
+            for version, at in (await read_marks(store, folder)).items()
+            if (version, at) not in known
+        ]
+    except ObjectUnreadable as error:
+        unread.append(str(error))
     recent = (drill for drill in drills if drill.at >= since)
-    return sorted(recent, key=lambda drill: drill.at), damaged
+    return sorted(recent, key=lambda drill: drill.at), unread
 
 
 def _path(folder: ClusterFolder, at: datetime) -> str:

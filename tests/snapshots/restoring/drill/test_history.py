@@ -9,7 +9,7 @@ from pathlib import Path
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.archive.catalogue import catalogue_of
-from e2d.interfaces import JobFailed, RemovalDenied, StoreError
+from e2d.interfaces import JobFailed, ObjectUnreadable, RemovalDenied, StoreError
 from e2d.snapshots.restoring.drill.history import DrillRecorder, past_drills
 from e2d.snapshots.restoring.drill.room import Room
 from simulation.snapshot_store import MemorySnapshotStore
@@ -63,11 +63,11 @@ class RecordTests(SynchronousTestCase):
         result(self.recorder.failed(FOLDER, "0badf00d", JobFailed(problem), at, "n1"))
 
     def problems(self, **later: float) -> tuple[list[str | None], int]:
-        """The recorded problems, and the number of damaged lines."""
+        """The recorded problems, and the number of damaged months."""
         drills, damaged = result(
             past_drills(self.store, FOLDER, NOON + timedelta(**later))
         )
-        return [drill.problem for drill in drills], damaged
+        return [drill.problem for drill in drills], len(damaged)
 
     def test_months(self) -> None:
         """Each has one object, which is no foreign one. Earlier ones are not read."""
@@ -86,7 +86,7 @@ class RecordTests(SynchronousTestCase):
         self.store.content[PATH] = file.read_bytes()
         drills, damaged = result(past_drills(self.store, FOLDER, NOON))
         self.assertEqual(
-            ([each.passed for each in drills], damaged), ([True, False], 0)
+            ([each.passed for each in drills], damaged), ([True, False], [])
         )
         lines = [json.dumps(drill.document()) for drill in drills]
         self.assertEqual(lines, file.read_text().splitlines())
@@ -106,6 +106,20 @@ class RecordTests(SynchronousTestCase):
         self.store.content[PATH] += b'{"at": "20'
         self.add("second", hours=1)
         self.assertEqual(self.problems(), (["first", "second"], 1))
+
+    def test_archived(self) -> None:
+        """A month that cannot be read hides no other."""
+
+        class Archive(MemorySnapshotStore):
+            async def read(self, name, consume):
+                if name == PATH:
+                    raise ObjectUnreadable("archived")
+                return await super().read(name, consume)
+
+        self.add("old")
+        self.add("new", days=40)
+        self.store = Archive(content=self.store.content)
+        self.assertEqual(self.problems(), (["new"], 1))
 
     def test_any_text(self) -> None:
         """A problem is stored as one short line."""
