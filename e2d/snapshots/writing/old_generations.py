@@ -124,7 +124,8 @@ async def _why_needed(
     latest = folders[-1]
     if latest.lineage != folders[0].lineage:
         return "the store has the backups of unrelated clusters: " + _SEE_LIST
-    if len(own) > 1 or await answer(Histories(contents_of(store, catalogue)).rivals):
+    rivals = await answer(Histories(contents_of(store, catalogue)).rivals)
+    if rivals or len(own) > 1:
         return Advice(
             "two clusters have written to the store side by side: see ",
             Command("e2d explain E2D-H26"),

@@ -26,6 +26,7 @@ class StoryTests(CommandCase, StatusCase, StoreCase):
         self.delete_is_undone(member, agent)
         self.wipe_stops_backups(member, agent)
         self.restore_continues_backups(member, agent)
+        self.first_generation_is_pruned(agent)
         self.stop_removes_the_agents_key(agent)
 
     @step
@@ -100,6 +101,15 @@ class StoryTests(CommandCase, StatusCase, StoreCase):
         """After a restore with etcd's own tool, a second generation has all keys."""
         restore(member, self.fetch(agent), *BUMP)
         self.await_generation(2, agent)
+        self.assertEqual(self.fetched(agent), {**BOTH, "tick": "last"})
+
+    @step
+    def first_generation_is_pruned(self, agent) -> None:
+        """No claim tells what the restore lost, and the second generation stays."""
+        done = agent.e2d("snapshot", "prune", "--generation=1", "--yes")
+        self.assertEqual(done.code, 0, done)
+        self.assertIn("may lack writes", done.err)
+        self.assertEqual(list(self.store.glob("*/000001-*/**/0*")), [])
         self.assertEqual(self.fetched(agent), {**BOTH, "tick": "last"})
 
     @step

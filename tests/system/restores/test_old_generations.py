@@ -9,7 +9,7 @@ from tests.harness.clients.load import Gateway
 from tests.harness.etcd.lines import newest
 from tests.harness.nodes.clusters import FORMING
 from tests.harness.nodes.releases import PREVIOUS, install
-from tests.harness.snapshots.restores import command, lose
+from tests.harness.snapshots.restores import age_heartbeats, command, lose
 from tests.harness.stores.s3_server import CREDENTIALS
 from tests.harness.watching import until
 from tests.options import long
@@ -68,10 +68,12 @@ class GenerationTests(ChoiceCase):
         self.snapshot("verify", "audit")
         self.snapshot("verify", f"--revision={green}", code=1)
 
-    def lose_all(self):
+    def lose_all(self, directory=None):
         """An empty node restores the newest state by itself."""
         self.put("white")
         lose(self.node)
+        if directory:
+            age_heartbeats(directory)
         self.node.start()
         self.assert_colour("white")
 
@@ -90,7 +92,7 @@ class GenerationTests(ChoiceCase):
         node.serve()
         self.remove_first(green)
         self.assertIn("e2d/aside", command(node, "status", "--full").out)
-        self.lose_all()
+        self.lose_all(self.store)
         self.assertIn("white", self.keys("history", "colour", "--values").out)
 
         lose(node)
