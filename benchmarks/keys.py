@@ -68,12 +68,17 @@ def one_round(config: Path, keys: int) -> dict[str, Span]:
     }
     with closing(connect(FIRST)) as etcd:
         mistake = etcd.delete_prefix(PREFIX)
-    until(lambda: logged_revision(FIRST) >= mistake.header.revision, directory, 0.2)
-    at = f"--revision={mistake.header.revision - 1}"
+    revision = mistake.header.revision
+    until(lambda: logged_revision(FIRST) >= revision, directory, 0.2)
+    at = f"--revision={revision - 1}"
     sums = f" {mistake.deleted:,} deleted, 0 changed, 0 added"
     return spans | {
         "diff": e2d(config, sums, "diff", at),
         "diff, small pages": e2d(no_file, sums, "diff", at),
+        "diff --to": e2d(config, sums, "diff", at, f"--to={revision}"),
+        "history --values": e2d(
+            config, "was: ", "history", f"--since={revision}", "--values"
+        ),
         "restore": e2d(config, f"back {mistake.deleted:,} ", "restore", at, "--yes"),
     }
 

@@ -1,4 +1,4 @@
-"""The memory of ``e2d keys diff`` and ``restore`` after a huge delete."""
+"""The memory of ``e2d keys history``, ``diff`` and ``restore`` after a huge delete."""
 
 import contextlib
 import os
@@ -49,6 +49,9 @@ class MemoryTests(UndoCase):
         command(self.node, "snapshot", "save")
         self.node.ctl("compact", f"--command-timeout={scaled(60):g}s", str(before + 1))
         peaks["json"] = self.peak("diff", at, "--values", "--json")
+        peaks["to"] = self.peak("diff", at, f"--to={before + 1}", "--values")
+        span = f"--since={before + 1}", f"--until={before + 1}"
+        peaks["history"] = self.peak("history", *span, "--values", "--json")
         peaks["restore"] = self.peak("restore", at, "--yes")
         print(f"\n{self.id()}: {peaks}", flush=True)  # noqa: T201 - for the manual
         self.assertLess(max(peaks.values()), MEGABYTES, peaks)

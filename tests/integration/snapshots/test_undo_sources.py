@@ -261,5 +261,10 @@ class SourceTests(UndoCase):
         self.assertIn("5 deleted", self.keys(*self.advised(history, "diff")).out)
 
         self.node.configure(snapshot=snapshot)
+        told = self.told("history", words[0], f"--since={deleted}", "--values")
+        self.assertEqual(
+            [bool(e["was"]) for e in told["changes"][0]["keys"]], [True] * 5
+        )
+        self.assertIn("5 deleted", self.keys("diff", *words, f"--to={deleted}").out)
         self.assertEqual(self.told("restore", *words, "--yes")["source"], "store")
         cluster.check(*nodes)

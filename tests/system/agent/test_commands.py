@@ -38,6 +38,9 @@ class LineTests(CommandCase):
             self.assertIn("first", agent.command("keys", "top"))
             self.assertNotIn("/agents/", agent.command("keys", "history", *ALL))
             self.assertIn("second", agent.command("keys", "diff", "--revision=2"))
+            self.assertIn("now: 1", agent.command("keys", "history", *ALL, "--values"))
+            between = agent.command("keys", "diff", "--revision=1", "--to=2")
+            self.assertIn("0 deleted, 0 changed, 1 added", between)
 
     def test_restore(self, line) -> None:
         """Three members come back as one cluster, and revisions never go back."""
