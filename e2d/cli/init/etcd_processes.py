@@ -15,13 +15,13 @@ import os
 import pwd
 import re
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from itertools import pairwise
 
 from attrs import evolve, field, frozen
 
-from e2d.config.document import MapNode, Scalar, parse
+from e2d.config.document import ListNode, MapNode, Node, Scalar, parse
 from e2d.config.problems import ProblemLog
 from e2d.etcd.certs.pem_files import read_pem
 from e2d.etcd.process.command_line import LAUNCH_VARIABLE
@@ -35,6 +35,7 @@ _PROXIES = {"gateway", "grpc-proxy"}
 _DATABASE = database_in("/")
 _WAL = re.compile(r"/[0-9a-f]{16}-[0-9a-f]{16}\.wal$")
 _FLAG = re.compile(r"-(?!\d)")
+_UNIT = re.compile(r"(?m):/(?:[^/\n]+\.slice/)+([^/\n]+)\.service$")
 _MAX_BYTES = 256 * 1024
 
 _DEFAULTS = {"listen-client-urls": "http://localhost:2379"}
@@ -45,6 +46,18 @@ see ``embed/config.go``.
 """
 
 _FOR_TLS = re.compile(r".*(-file|auto-tls|client-cert-auth)")
+
+_RENAMED = {
+    "client-transport-security.allowed-hostname": "client-cert-allowed-hostname",
+    "peer-transport-security.allowed-hostname": "peer-cert-allowed-hostname",
+    "peer-transport-security.allowed-cn": "peer-cert-allowed-cn",
+    "peer-transport-security.skip-client-san-verification": (
+        "peer-skip-client-san-verification"
+    ),
+    "socket-options.reuse-address": "socket-reuse-address",
+    "socket-options.reuse-port": "socket-reuse-port",
+}
+"""The flags of further keys in the sections of etcd's file."""
 
 
 @frozen(kw_only=True)
@@ -110,6 +123,27 @@ class EtcdProcesses(Processes):
         files = self._files_of(pid)
         databases = {path for path in files if path.endswith(_DATABASE)}
         return sorted(databases | set(map(os.path.dirname, filter(_WAL.search, files))))
+
+    def program_here(self, pid: int) -> str | None:
+        """The executable of a process; None if it is not at that path here."""
+        return self.path_here(pid, self._link(f"{pid}/exe"))
+
+    def variables(self, pid: int, names: Iterable[str]) -> dict[str, str]:
+        """The values of those of these variables that a process has."""
+        values = {name: self._environment_variable(pid, name) for name in names}
+        return {name: value for name, value in values.items() if value}
+
+    def unit_of(self, pid: int) -> str | None:
+        """
+        The service of systemd that exists to run an etcd; None if it has none.
+
+        An etcd that cron or a shell has started is in their unit.
+        """
+        groups = os.fsdecode(self._read(f"{pid}/cgroup", _MAX_BYTES) or b"")
+        if (unit := _UNIT.search(groups)) is None:
+            return None
+        is_main = self._environment_variable(pid, "SYSTEMD_EXEC_PID") == str(pid)
+        return unit[1] if is_main or "etcd" in unit[1] else None
 
     def _member(self, pid: int) -> LocalEtcd | None:
         program = self._link(f"{pid}/exe") or self.describe(pid).name
@@ -231,23 +265,35 @@ def _flags_in_file(document: MapNode) -> dict[str, str]:
     The settings that etcd takes from its file.
 
     Go's JSON decoder matches keys in any case. It ignores unknown ones, such as a
-    setting for TLS outside its section.
+    setting for TLS outside its section. A key of a section that has no known flag is
+    named ``section.key``.
     """
     flags = {
-        key: text for key, text in _scalars(document) if not _FOR_TLS.fullmatch(key)
+        key: text for key, text in _values(document) if not _FOR_TLS.fullmatch(key)
     }
     for entry in document.entries:
-        prefix = _SECTIONS.get(entry.key.lower())
-        if prefix is not None and isinstance(entry.node, MapNode):
-            flags |= {
-                prefix + key: text
-                for key, text in _scalars(entry.node)
-                if _FOR_TLS.fullmatch(key)
-            }
+        section = entry.key.lower()
+        for key, text in _values(entry.node):
+            if section in _SECTIONS and _FOR_TLS.fullmatch(key):
+                flags[_SECTIONS[section] + key] = text
+            else:
+                flags[_RENAMED.get(f"{section}.{key}", f"{section}.{key}")] = text
     return flags
 
 
-def _scalars(section: MapNode) -> Iterator[tuple[str, str]]:
-    for entry in section.entries:
-        if isinstance(entry.node, Scalar) and entry.node.value:
-            yield entry.key.lower(), str(entry.node.whole_number or entry.node.text)
+def _values(section: Node) -> Iterator[tuple[str, str]]:
+    for entry in section.entries if isinstance(section, MapNode) else ():
+        if text := _as_flag_value(entry.node):
+            yield entry.key.lower(), text
+
+
+def _as_flag_value(node: Node) -> str:
+    match node:
+        case ListNode(items=items):
+            return ",".join(map(_as_flag_value, items))
+        case Scalar(value=bool(value)):
+            return str(value).lower()
+        case Scalar(value=value) if value is not None:
+            return str(node.whole_number or node.text)
+        case _:
+            return ""
