@@ -96,6 +96,11 @@ def in_one_line(values: Iterable[tuple[str, object]]) -> str:
     return as_yaml(_masked(document), flow=True).strip()
 
 
+def revealed(path: str, value: object) -> object:
+    """The value of a key as a file has it, with its secrets."""
+    return _with_secrets(KEYS[path].kind.write(value), Secret.reveal)
+
+
 def as_yaml(document: Mapping[str, object], *, flow: bool = False) -> str:
     """YAML that e2d reads back as the same values."""
     text = yaml.dump(
@@ -234,7 +239,7 @@ def _shared_text(key: Key[object], value: object) -> str:
     if PATH in (key.kind, getattr(key.kind, "item", None)):  # the paths may differ
         count = len(value) if isinstance(value, tuple) else 1
         return "a file" if count == 1 else f"{count} files"
-    written = _with_secrets(key.kind.write(value), Secret.reveal)
+    written = revealed(key.path, value)
     if isinstance(written, dict):
         written = [f"{name}={text}" for name, text in written.items()]
     if isinstance(written, list):

@@ -76,9 +76,8 @@ class DocumentedTests(SynchronousTestCase):
         advertised = loaded.configuration.peer.advertise
         self.assertEqual(str(advertised), "etcd1.example.com:2380")
 
-    def test_takeovers(self) -> None:
-        """The files with which e2d takes another's etcd over."""
-        for page in ("from-plain-etcd", "from-kubeadm"):
-            text = blocks(page, "yaml")[0].replace("ADDRESS", "10.0.2.15")
-            loaded = load(text, source=page, host=HostFacts(host_ip="10.0.2.15"))
-            self.assert_three(loaded.configuration)
+    def test_takeover(self) -> None:
+        """The file with which e2d takes kubeadm's etcd over."""
+        text = blocks("from-kubeadm", "yaml")[0].replace("ADDRESS", "10.0.2.15")
+        loaded = load(text, source="kubeadm", host=HostFacts(host_ip="10.0.2.15"))
+        self.assert_three(loaded.configuration)

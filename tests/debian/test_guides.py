@@ -13,7 +13,7 @@ from tests.debian.cloud_hosts import CloudTestCase
 from tests.debian.hosts import SHARED, DebianTestCase, Host, package
 from tests.docs.pages import blocks
 from tests.harness.clouds.discovery_sources import serve
-from tests.harness.manual.pages import Reader, Shell
+from tests.harness.manual.pages import Reader, Shell, steps_in
 from tests.harness.nodes.warnings import own_warnings
 from tests.harness.packaging.bundle import HOST, dist_file
 from tests.harness.stores.s3_server import CREDENTIALS, s3_missing, start_s3
@@ -95,13 +95,12 @@ class TakeoverTests(DebianTestCase):
 
     etcdctl = "etcdctl"
 
-    def prepare(self, page: str, scheme: str, script: str) -> None:
-        """Start etcd on the hosts with a script, and configure e2d as a page says."""
+    def prepare(self, scheme: str, script: str) -> None:
+        """Start etcd on the hosts with a script."""
         cluster = ",".join(f"n{n}={scheme}://10.77.0.{n}:2380" for n in NUMBERS)
         for number, host in zip(NUMBERS, self.hosts, strict=True):
             own = host.machine.host
             host.sh(f"name=n{number} own={own} cluster={cluster}\n{script}")
-            host.write("/etc/e2d/e2d.yaml", first_yaml(page).replace("ADDRESS", own))
         for host in self.hosts:
             host.wait(f"{self.etcdctl} put kept yes")
         self.before = self.state(self.hosts[0])
@@ -122,9 +121,28 @@ class TakeoverTests(DebianTestCase):
         reader = Reader(self, "from-plain-etcd")
         self.hosts = [self.installed(number) for number in NUMBERS]
         shells = [shell(host) for host in self.hosts]
-        self.prepare("from-plain-etcd", "http", PLAIN_SERVICE)
-        reader.type_next(shells[0])
-        reader.type_next(*shells)
+        self.prepare("http", PLAIN_SERVICE)
+        first, *others = self.hosts
+        store = first.sh(f"mktemp -d -p {SHARED}")
+        reader.blanks = {"s3://bucket/prod/": store}
+
+        def following(host: Host) -> Shell:
+            """A shell whose user also types the printed steps of the handover."""
+
+            def run(line: str) -> subprocess.CompletedProcess[str]:
+                printed = host.sh(line)
+                (own,) = (step for step in steps_in(printed) if "flock" in str(step))
+                for command in own:
+                    host.sh(command)
+                return subprocess.CompletedProcess(line, 0, printed)
+
+            return run
+
+        reader.type_next(following(first))
+        archive = first.sh("tar -czC node . | base64 -w0")
+        for host in others:
+            host.sh(f"mkdir first; echo {archive} | base64 -d | tar -xzC first")
+        reader.type_next(*map(following, others))
         reader.type_next(*shells)
         self.assert_same_cluster()
         reader.type_next(*shells)
@@ -141,7 +159,12 @@ class TakeoverTests(DebianTestCase):
         reader.type_next(*shells)
         for host in self.hosts:
             host.install(package())
-        self.prepare("from-kubeadm", "https", KUBEADM_CERTIFICATES + KUBEADM_POD)
+        self.prepare("https", KUBEADM_CERTIFICATES + KUBEADM_POD)
+        refusal = self.hosts[0].attempt("e2d init --take-over --store /srv/backups")
+        self.assertIn("from-kubeadm", refusal.out)
+        for host in self.hosts:
+            text = first_yaml("from-kubeadm").replace("ADDRESS", host.machine.host)
+            host.write("/etc/e2d/e2d.yaml", text)
         reader.type_next(*shells)
         reader.type_next(shells[0])
         reader.type_next(*shells)

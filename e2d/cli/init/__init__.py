@@ -11,5 +11,6 @@ It needs no daemon, and starts nothing. ``command.py`` takes these steps:
 4. Only then does ``files.py`` write the configuration and the keys.
    ``instructions.py`` has the next steps.
 
-``permit.py`` writes the permit later, for ``e2d recover --new-cluster``.
+``take_over/`` uses these parts for ``--take-over``. ``permit.py`` writes the permit
+later, for ``e2d recover --new-cluster``.
 """

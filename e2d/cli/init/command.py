@@ -63,6 +63,17 @@ _NO_STORE = "none"
 @click.option(
     "--agent", is_flag=True, help="Only back up the etcd that runs on this machine."
 )
+@click.option(
+    "--take-over",
+    is_flag=True,
+    help="Let e2d run the etcd member of this machine. An agent's store and keys stay.",
+)
+@path_option(
+    "--keys-from",
+    metavar="DIR",
+    help="With --take-over, on each further machine: the node/ of the first, for its"
+    " store and keys.",
+)
 @path_option(
     "--out-dir",
     metavar="DIR",
@@ -79,10 +90,12 @@ def init(
     url: str | None,
     passwords: bool,
     agent: bool,
+    take_over: bool,
+    keys_from: str | None,
     out_dir: str,
 ) -> None:
     """
-    Write a secure configuration for a new cluster, or for a backup agent.
+    Write a secure configuration for a new cluster, a backup agent or a takeover.
 
     Run it once for the whole cluster. node/ is the same for every machine, and keep/
     has all that you need if they are lost. Nothing is overwritten or started. A
@@ -90,10 +103,50 @@ def init(
 
     Without --peers or --discovery, node/ is for one machine only. To add more later,
     run e2d scale there.
+
+    --take-over is run on each machine of an existing cluster. It carries over the
+    settings of the running etcd, or says why it cannot, and prints the steps.
     """
-    _check_options(url, peers, discovery, size, network, passwords or None, agent=agent)
-    url = None if url == _NO_STORE else url
-    directory = Path(out_dir)
+    of_a_cluster = (peers, discovery, size, network, passwords or None)
+    if take_over:
+        if agent or set(of_a_cluster) != {None}:
+            raise WrongUsage(
+                "--take-over takes only --store, --name, --keys-from and --out-dir"
+            )
+        from e2d.cli.init.take_over.command import write_take_over
+
+        with _failing_with_store():
+            write_take_over(name, url, keys_from, Path(out_dir))
+    elif keys_from is not None:
+        raise WrongUsage("--keys-from needs --take-over")
+    else:
+        _check_options(url, *of_a_cluster, agent=agent)
+        _write_new(
+            name=name,
+            peers=peers,
+            discovery=discovery,
+            size=size,
+            network=network,
+            url=None if url == _NO_STORE else url,
+            passwords=passwords,
+            agent=agent,
+            directory=Path(out_dir),
+        )
+
+
+def _write_new(
+    *,
+    name: str | None,
+    peers: str | None,
+    discovery: str | None,
+    size: int | None,
+    network: str | None,
+    url: str | None,
+    passwords: bool,
+    agent: bool,
+    directory: Path,
+) -> None:
+    """Write the directories of a new cluster or an agent, and print the steps."""
     project = None if agent else compose.project()
     if project and (directory / "keep").exists():
         compose.reuse_keys(directory, peers)

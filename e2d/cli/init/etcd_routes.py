@@ -74,7 +74,9 @@ def find_routes() -> tuple[LocalEtcd, list[Route]]:
         member = _only_member(members)
         urls = [_verifiable(member, url) for url in _listeners(member)]
     if member.is_run_by_e2d:
-        raise Failed(f"{member}, which needs no agent; set snapshot.file for that e2d")
+        raise Failed(
+            f"{member} already, and needs no agent; for backups, set snapshot.file"
+        )
     if not urls:
         why = "it may use a container's network or a Unix socket"
         if member.has_newer_file:
@@ -92,7 +94,7 @@ def find_routes() -> tuple[LocalEtcd, list[Route]]:
         if is_on(member.flags, "auto-tls") and "cert-file" not in member.flags:
             # Its key is also on the curve P-521, which gRPC's BoringSSL refuses.
             raise Failed(
-                f"{member.title} uses auto-tls, so an agent cannot verify it; give etcd"
+                f"{member.title} uses auto-tls, so e2d cannot verify it; give etcd"
                 " a certificate from a CA, with --cert-file and --key-file"
             )
         raise Failed(f"{member.title} uses TLS, but {_no_ca(member)}; {SET_FILES}")

@@ -26,7 +26,8 @@ _VERIFY = "e2d snapshot verify -c node/e2d.yaml"
 _CONTAINERS = "docs/guide/setup/containers.rst"
 
 
-def _pasted(fixed: str, *values: str) -> str:
+def pasted(fixed: str, *values: str) -> str:
+    """An indented command: text for the shell, and then values that it quotes."""
     return " " * 5 + f"{fixed} {quoted(*values)}".strip()
 
 
@@ -55,7 +56,8 @@ def _used_by_service() -> str | None:
     return None
 
 
-def _needs(needs: ServiceNeeds) -> Iterator[str]:
+def about_needs(needs: ServiceNeeds) -> Iterator[str]:
+    """Say what the service needs to reach the store."""
     runner, place = "The service", "/etc/e2d.conf (mode 600, without `export`)"
     if in_image():
         runner, place = "A container", "its environment"
@@ -66,7 +68,7 @@ def _needs(needs: ServiceNeeds) -> Iterator[str]:
         text += f", and fill in each {SECRET}:" if has_secret else ":"
     yield from wrapped(text)
     for name, value in needs.variables.items():
-        yield _pasted(f"{name}={quoted(value)}")
+        yield pasted(f"{name}={quoted(value)}")
     if needs.variables:
         yield "Commands that open the store, such as `e2d snapshot`, need them too."
         if not in_image():
@@ -76,7 +78,7 @@ def _needs(needs: ServiceNeeds) -> Iterator[str]:
 
 def needs_in_readme(needs: ServiceNeeds) -> str:
     """The end of ``keep/README``, since new machines have the same needs."""
-    return "".join(f"\n{printable(line)}" for line in _needs(needs)) + "\n"
+    return "".join(f"\n{printable(line)}" for line in about_needs(needs)) + "\n"
 
 
 def next_steps(
@@ -96,14 +98,14 @@ def next_steps(
         yield "over its files. To secure it, see `e2d explain E2D-W53` and E2D-W54."
         yield ""
     if needs is not None:
-        yield from _needs(needs)
+        yield from about_needs(needs)
         yield ""
     if kubernetes is not None:
         yield from wrapped(kubernetes.not_in_backups)
         yield f"Add a copy to {keep}/ now, and another after each rotation."
         if kubernetes.kept:
             kept = kubernetes.root + kubernetes.kept
-            yield _pasted("cp -pRL --backup=numbered", kept, f"{keep}/")
+            yield pasted("cp -pRL --backup=numbered", kept, f"{keep}/")
         yield ""
     yield f"1. Move {keep}/ to a safe place, away from these machines and the store."
     yield "   You need it to add a machine, and to restore if all are lost."
@@ -113,7 +115,7 @@ def next_steps(
         yield from _machine_steps(node, configuration)
     yield "   Then delete unused copies of node/, but never the one in keep/."
     yield "3. Check it, in the running container:" if in_image() else "3. Check it:"
-    yield _pasted("e2d status")
+    yield pasted("e2d status")
 
 
 def _container_steps(node: Path, configuration: Configuration) -> Iterator[str]:
@@ -134,11 +136,11 @@ def _machine_steps(node: Path, configuration: Configuration) -> Iterator[str]:
         yield "2. Run as root:"
     else:
         yield "2. Run as root, on ONE machine (`e2d scale 3` says how to add more):"
-    yield _pasted(_COPY, f"{node}/.", SERVICE_DIRECTORY)
+    yield pasted(_COPY, f"{node}/.", SERVICE_DIRECTORY)
     unit = ["e2d-agent"] if configuration.is_agent else ["--no-block", "e2d"]
-    yield _pasted("systemctl enable --now", *unit)
+    yield pasted("systemctl enable --now", *unit)
     yield "   Or, without the service:"
-    yield _pasted("e2d run -c", f"{node}/e2d.yaml")
+    yield pasted("e2d run -c", f"{node}/e2d.yaml")
 
 
 def about_clients(client: bytes | None) -> list[str]:
@@ -164,7 +166,7 @@ def client_step(hosts: Sequence[str], *, passwords: bool = False) -> Iterator[st
         variables += ' ETCDCTL_PASSWORD="$(cat ../node/pki/password)"'
         login = ("--user", "root")
     yield "4. Connect as a client, in keep/client/:"
-    yield _pasted(
+    yield pasted(
         variables,
         *(program, "--cacert", "ca.crt", *login),
         *("--endpoints", urls, "member", "list"),
@@ -177,7 +179,7 @@ def _expiry(certificate: bytes) -> list[str]:
     return [
         f"The client's certificate is valid until {format_time(end)}.",
         "e2d will not renew it. A timer can check it, in its directory:",
-        _pasted(Command("e2d certs show --cert-dir . --valid-for 30d").line),
+        pasted(Command("e2d certs show --cert-dir . --valid-for 30d").line),
     ]
 
 
@@ -190,7 +192,7 @@ client/     A certificate for the user "admin".
 {expiry}
 
 To issue a certificate for another client:
-{_pasted(issue, "--out-dir", "shop", "--client-cn", "shop")}"""
+{pasted(issue, "--out-dir", "shop", "--client-cn", "shop")}"""
 
 
 _ABOUT_PASSWORDS = """\
@@ -219,14 +221,14 @@ escrow.key  Decrypts the backups without the CA's key. No node needs it.
 def about_backups(configuration: Configuration) -> str:
     """The part of a cluster's ``keep/README`` on testing and restoring the backups."""
     start = f"""copy node/ to each new machine, and run there:
-{_pasted(_COPY, "node/.", SERVICE_DIRECTORY)}
-{_pasted("systemctl enable --now --no-block", "e2d")}"""
+{pasted(_COPY, "node/.", SERVICE_DIRECTORY)}
+{pasted("systemctl enable --now --no-block", "e2d")}"""
     if in_image():
         start = f"and start new containers with node/ at {SERVICE_DIRECTORY}."
     text = f"""
 To test the backups:
-{_pasted(_VERIFY, "--drill")}
-{_pasted(_VERIFY, "--key", "escrow.key")}
+{pasted(_VERIFY, "--drill")}
+{pasted(_VERIFY, "--key", "escrow.key")}
 
 If all machines are lost, do not run `e2d init` again. Correct the addresses in
 node/e2d.yaml, {start}
@@ -259,10 +261,10 @@ node/ is what every agent has in /etc/e2d, with the key of the backups. If you
 change the configuration or the key there, bring this copy up to date.
 
 To test the backups:
-{_pasted(_VERIFY, "--drill")}
+{pasted(_VERIFY, "--drill")}
 
 If all machines are lost, do not run `e2d init` again. This prints the steps:
-{_pasted(restore)}
+{pasted(restore)}
 
 These commands do not need etcd's certificates, and only warn if those are gone.
 {missing}

@@ -1,9 +1,9 @@
-"""Finds the settings with which an agent can back up this machine's etcd."""
+"""Connects to this machine's etcd, and finds the settings of an agent for it."""
 
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
 
 import yaml
@@ -38,13 +38,15 @@ from e2d.support.machine.clock import wall_clock
 from e2d.support.machine.threads import SnapshotThreads
 from e2d.undo.kubernetes_roots import served_roots
 
+type _Keys = dict[str, object]
+
 _READ_SECONDS = 60
 
 _SEARCH_STEPS = 20
 """Limits the search for an unusual prefix of Kubernetes: each step counts keys."""
 
 _SET_USER = (
-    "an agent needs the role root: set ETCDCTL_USER and ETCDCTL_PASSWORD, or"
+    "e2d needs the role root: set ETCDCTL_USER and ETCDCTL_PASSWORD, or"
     " ETCDCTL_CERT and ETCDCTL_KEY, to those of such a user"
 )
 
@@ -60,13 +62,25 @@ async def agent_settings(
         whether Kubernetes uses this etcd.
     :raises Failed: with what was found, and what to do.
     """
-    login = _given_login()
+    login = given_login()
+
+    async def ask(client: AgentClient, notes: list[str]) -> tuple[_Keys, bool]:
+        version = (await client.status()).version
+        if v2 := await v2_problem(reactor, client, version):
+            notes.append(f"the agent will report its backups as at risk, since {v2}")
+        etcd = await _etcd_section(client, member, login, notes)
+        return etcd, bool(await served_roots(client, steps=_SEARCH_STEPS))
+
     with store_threads(reactor) as pool:
-        member, routes = await _read(pool, find_routes)
-        return await _first_working(pool, member, routes, login)
+        member, routes = await read_in(pool, find_routes)
+        route, lines, answer = await first_working(pool, member, routes, login, ask)
+    etcd, has_kubernetes = answer
+    lines += [printable(f"Note: {note}.") for note in _limits(route)]
+    return _keys_of(route) | etcd, lines, has_kubernetes
 
 
-async def _read[T](pool: SnapshotThreads, blocking: Callable[[], T]) -> T:
+async def read_in[T](pool: SnapshotThreads, blocking: Callable[[], T]) -> T:
+    """Read etcd's settings in a thread, with a time limit."""
     hangs = Failed(
         f"could not read etcd's settings within {_READ_SECONDS} s; check for a disk"
         " or a name server that hangs"
@@ -74,7 +88,7 @@ async def _read[T](pool: SnapshotThreads, blocking: Callable[[], T]) -> T:
     return await within(pool.reactor, _READ_SECONDS, pool.run(blocking), hangs)
 
 
-def _given_login() -> Login | None:
+def given_login() -> Login | None:
     """
     Read etcd's user and password from ``ETCDCTL_USER`` and ``ETCDCTL_PASSWORD``.
 
@@ -89,21 +103,31 @@ def _given_login() -> Login | None:
     return Login(user, password=Secret(password))
 
 
-async def _first_working(
-    pool: SnapshotThreads, member: LocalEtcd, routes: list[Route], login: Login | None
-) -> tuple[dict[str, object], list[str], bool]:
+async def first_working[T](
+    pool: SnapshotThreads,
+    member: LocalEtcd,
+    routes: list[Route],
+    login: Login | None,
+    ask: Callable[[AgentClient, list[str]], Awaitable[T]],
+) -> tuple[Route, list[str], T]:
+    """
+    Find the first route on which etcd has quorum, and grants the role root.
+
+    :param ask: reads what the caller needs, and may add notes for the operator.
+    :return: that route, lines for the operator, and the result of ``ask``.
+    :raises Failed: with what was tried, and what to do.
+    """
     failures = []
     remedy = f"check that it runs and has quorum, or {SET_ADDRESS}; {SET_FILES}"
     for route in routes:
-        notes = await _read(pool, partial(_file_problems, route))
+        notes = await read_in(pool, partial(_file_problems, route))
         client = AgentClient(
             pool.reactor, pool.threads, route.address, tls=route.tls, login=login
         )
         using = f" with {route.tls.cert}" if route.tls and route.tls.cert else ""
         try:
-            state = await _check(pool.reactor, client, notes)
-            etcd = await _etcd_section(client, member, login, notes)
-            roots = await served_roots(client, steps=_SEARCH_STEPS)
+            state = await _check(client)
+            answer = await ask(client, notes)
         except EtcdError as error:
             failures += [f"tried {route.address}{using}: {error}", *notes]
             if isinstance(error, EtcdDenied):
@@ -113,17 +137,17 @@ async def _first_working(
         else:
             lines = [f"Found {member.title}: {state}."]
             lines.append(f"Connected to {route.address}{using}.")
-            lines += [f"Note: {note}." for note in (*notes, *_limits(route))]
-            return _keys_of(route) | etcd, list(map(printable, lines)), bool(roots)
+            lines += [f"Note: {note}." for note in notes]
+            return route, list(map(printable, lines)), answer
         finally:
             await client.close()
     raise InitRefused(f"cannot use {member.title}; {remedy}", *failures)
 
 
-async def _check(reactor: IDaemonReactor, client: AgentClient, notes: list[str]) -> str:
+async def _check(client: AgentClient) -> str:
     """
     Check that etcd has quorum and that the client may take snapshots, and describe the
-    member. What the backups would lack is added to ``notes``.
+    member.
     """
     status = await client.status()
     if problem := version_problem(status.version):
@@ -138,8 +162,6 @@ async def _check(reactor: IDaemonReactor, client: AgentClient, notes: list[str])
     except EtcdRefused as refusal:
         if "future revision" not in refusal.message:
             raise
-    if problem := await v2_problem(reactor, client, status.version):
-        notes.append(f"the agent will report its backups as at risk, since {problem}")
     name = f"member {names[status.member_id]} in a cluster of {len(names)}"
     return ", ".join(
         [f"version {status.version}", name, *map(str.strip, status.errors)]

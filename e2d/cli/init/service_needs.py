@@ -24,7 +24,7 @@ HIDDEN_FROM_SERVICE = ("/home/", "/root/", "/run/user/", "/tmp/", "/var/tmp/")  
 The directories that ``ProtectHome`` and ``PrivateTmp`` hide from e2d's systemd units.
 """
 
-_STORE_CA = "pki/store-ca.crt"
+STORE_CA = "pki/store-ca.crt"
 _CA_VARIABLES = ("AWS_CA_BUNDLE", "SSL_CERT_FILE")
 _PATH_VARIABLES = (*_CA_VARIABLES, "SSL_CERT_DIR", "AZURE_FEDERATED_TOKEN_FILE")
 
@@ -80,8 +80,8 @@ def service_needs(configuration: Configuration) -> ServiceNeeds | None:
     files = {}
     for name in variables.keys() & _CA_VARIABLES:
         if cas := _private_cas(variables[name]):
-            files[f"node/{_STORE_CA}"] = "\n".join([*cas, ""]).encode()
-            variables[name] = f"{SERVICE_DIRECTORY}/{_STORE_CA}"
+            files[f"node/{STORE_CA}"] = "\n".join([*cas, ""]).encode()
+            variables[name] = f"{SERVICE_DIRECTORY}/{STORE_CA}"
     for name in filter(variables.get, _PATH_VARIABLES):
         variables[name], warning = _path_for_service(name, variables[name])
         credentials += warning

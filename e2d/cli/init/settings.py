@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator, Mapping
+from functools import reduce
 from textwrap import indent
+from typing import Any
 
 from attrs import frozen
 
@@ -265,6 +267,31 @@ def agent_text(name: str | None, etcd: Keys, snapshot: Keys) -> str:
 {as_yaml(etcd)}
 # Backups. The key encrypts and signs them.
 {_backups(snapshot, BACKUP_KEY)}"""
+
+
+def take_over_text(keys: Keys) -> str:
+    """
+    The text of the file with which a node takes over a running member.
+
+    :param keys: the values by their dotted paths, with ``cluster.name``.
+    """
+    document: dict[str, Any] = {}
+    for path, value in keys.items():
+        *sections, name = path.split(".")
+        section = reduce(
+            lambda above, key: above.setdefault(key, {}), sections, document
+        )
+        section[name] = value
+    name = document.pop("cluster")["name"]
+    return f"""\
+{_head(KIND, name, "# This file has the addresses of ONE machine.")}
+{as_yaml(document)}
+recovery:
+  # e2d starts paused, and changes no member before `e2d resume`.
+  observe: true
+  # Nodes without data restore the backups, and never create an empty cluster.
+  requireSnapshot: true
+"""
 
 
 def _head(kind: str, name: str | None, purpose: str) -> str:

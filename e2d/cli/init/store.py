@@ -20,7 +20,7 @@ from e2d.interfaces import IDaemonReactor, ISnapshotStore, RemovalDenied, StoreE
 _TEST_OBJECT = "e2d-init"
 _TEST_CONTENT = b"e2d init tests the store with this object. You may delete it.\n"
 
-_CLOSED_TO_SERVICE = (*HIDDEN_FROM_SERVICE, "/boot/", "/etc/", "/usr/")
+CLOSED_TO_SERVICE = (*HIDDEN_FROM_SERVICE, "/boot/", "/etc/", "/usr/")
 """
 The directories that e2d's systemd units cannot write to, because they are hidden, or
 ``ProtectSystem`` makes them read-only.
@@ -57,8 +57,8 @@ def settings_for(url: str, out_dir: Path) -> dict[str, object]:
 
 async def try_store(reactor: IDaemonReactor, configuration: Configuration) -> str:
     """
-    Check that the store is empty and usable, and say what was tested. For a cluster,
-    leave the permit for its first start there.
+    Check that the store is empty and usable, and say what was tested. For a new
+    cluster, leave the permit for its first start there.
 
     :raises Failed: the store cannot be listed, written or read, or is not empty.
     """
@@ -68,7 +68,8 @@ async def try_store(reactor: IDaemonReactor, configuration: Configuration) -> st
     from e2d.snapshots.writing.claiming import write_permit
 
     advice = "Nothing was written"
-    if not configuration.is_agent:
+    is_new = _is_for_new_cluster(configuration)
+    if is_new:
         advice += (
             ". If only the nodes can reach the store, give --store none, and then"
             " uncomment the sections snapshot and recovery in e2d.yaml"
@@ -79,7 +80,9 @@ async def try_store(reactor: IDaemonReactor, configuration: Configuration) -> st
         if reason := await pool.run(lambda: unmounted(store.url)):
             raise Failed(f"{reason}. {advice}")
         try:
-            await _require_empty(store)
+            await _require_empty(
+                store, may_have_permit=not configuration.recovery.observe
+            )
             lost = await look_elsewhere(store, None, reactor)
             if lost.places:
                 raise Failed(
@@ -89,7 +92,7 @@ async def try_store(reactor: IDaemonReactor, configuration: Configuration) -> st
                 print_note(str(problem))
             await try_upload(store, _TEST_OBJECT)
             tested = f"The store {store.url} is empty. {await _try_object(store)}."
-            if not configuration.is_agent:
+            if is_new:
                 await write_permit(store)
                 tested += f" Left {PERMIT} there, which permits the first start."
         except StoreError as error:
@@ -97,16 +100,22 @@ async def try_store(reactor: IDaemonReactor, configuration: Configuration) -> st
     return tested
 
 
-async def _require_empty(store: ISnapshotStore) -> None:
+def _is_for_new_cluster(configuration: Configuration) -> bool:
+    """Whether a file of ``e2d init`` is neither an agent's nor one for a takeover."""
+    return not (configuration.is_agent or configuration.recovery.observe)
+
+
+async def _require_empty(store: ISnapshotStore, *, may_have_permit: bool) -> None:
     page = await store.objects_after("", 4)
     # An earlier `e2d init` has left a permit, if the operator has begun again.
-    names = [stored.name for stored in page.objects if stored.name != PERMIT]
+    ignored = PERMIT if may_have_permit else None
+    names = [stored.name for stored in page.objects if stored.name != ignored]
     if store.url.startswith("file://"):
         names += _closed_folders(Path(store.url.removeprefix("file://")))
     if not names:
         return
     advice = _USED
-    if names == [_TEST_OBJECT]:
+    if names in ([_TEST_OBJECT], [PERMIT]):
         advice = "an earlier `e2d init` has left it there: delete it"
     elif all(map(is_foreign, names)):
         advice = "give --store a new, empty folder, which may be inside this one"
@@ -182,12 +191,12 @@ def prepare(configuration: Configuration) -> Iterator[str]:
         return
     path = url.removeprefix("file://")
     yield f"all machines must share {path}, and it must survive their loss"
-    if not configuration.is_agent:
+    if _is_for_new_cluster(configuration):
         yield (
             f"if the nodes' {path} is not this machine's, it lacks the permit: run"
             " `e2d recover --new-cluster` on one of them"
         )
-    if f"{os.path.realpath(path)}/".startswith(_CLOSED_TO_SERVICE):
+    if f"{os.path.realpath(path)}/".startswith(CLOSED_TO_SERVICE):
         yield (
             f"the service CANNOT write to {path}, only `e2d run` can; for the service,"
             " begin again with a store below /mnt or /srv"

@@ -19,13 +19,15 @@ from tests.packaging.tree import ROOT
 
 HOST = "10.77.0.1"
 
-_UNSHARE = ("unshare", "--pid", "--net", "--mount-proc", "--kill-child")
+_UNSHARE = ("unshare", "--pid", "--mount-proc", "--kill-child")
 _BOOT = f"""
 read -r store programs
 mount --bind "$store" /mnt
 mkdir etc lib srv bin
 cp -a /etc/alternatives /etc/ld.so.cache etc/ || true
-printf '%s:x:%s:%s::/:\\n' root 0 0 etcd 900 900 alice 1000 1000 >etc/passwd
+printf '%s:x:%s:%s::/:\\n' root 0 0 etcd 900 900 alice 1000 1000 e2d 901 901 \\
+    >etc/passwd
+printf '%s:x:%s:\\n' root 0 etcd 900 e2d 901 >etc/group
 printf '127.0.0.1 localhost\\n{HOST} db1\\n' >etc/hosts
 mount --bind -o ro "$programs" bin
 mount --bind etc /etc
@@ -33,7 +35,7 @@ mount --bind lib /var/lib
 mount --bind srv /srv
 mount -t tmpfs none /run
 ip link set lo up
-ip address add {HOST}/32 dev lo
+ip link show eth0 >/dev/null 2>&1 || ip address add {HOST}/32 dev lo
 echo up
 read -r _
 """
@@ -41,13 +43,18 @@ read -r _
 
 
 class IsolatedMachine:
-    """Its ``/etc``, ``/var/lib`` and ``/srv`` are its own; ``/mnt`` is the store."""
+    """
+    Its ``/etc``, ``/var/lib`` and ``/srv`` are its own; ``/mnt`` is the store.
 
-    def __init__(self, line, store) -> None:
+    :param place: its place in a `Network`; without one, it reaches no other machine.
+    """
+
+    def __init__(self, line, store, place=None) -> None:
+        unshare = place.command(*_UNSHARE) if place else (*_UNSHARE, "--net")
         self.disk = Path(mkdtemp(prefix="e2d-isolated-"))
         self.disk.chmod(0o755)
         self._first = subprocess.Popen(
-            [*_UNSHARE, "bash", "-ec", _BOOT],
+            [*unshare, "bash", "-ec", _BOOT],
             cwd=self.disk,
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
@@ -132,8 +139,8 @@ class IsolatedTestCase(SynchronousTestCase):
         self.store = Path(mkdtemp(prefix="e2d-store-"))
         self.addCleanup(shutil.rmtree, self.store)
 
-    def boot(self, line=None):
+    def boot(self, line=None, place=None):
         """A new machine, with that line of etcd."""
-        machine = IsolatedMachine(line or newest(), self.store)
+        machine = IsolatedMachine(line or newest(), self.store, place)
         self.addCleanup(machine.close)
         return machine

@@ -16,7 +16,7 @@ from tests.harness.nodes.cluster_node import Node
 from tests.harness.nodes.clusters import RESEATING
 from tests.harness.watching import until
 
-__all__ = ["Reader", "Shell", "shell_at", "shell_of", "type_block"]
+__all__ = ["Reader", "Shell", "shell_at", "shell_of", "steps_in", "type_block"]
 
 Shell = Callable[[str], subprocess.CompletedProcess[str]]
 """Runs a command line somewhere. All that it prints is in ``stdout``."""
@@ -83,6 +83,12 @@ def _type(shell: Shell, command: Command) -> None:
         until(command.line, as_shown, seconds, 2.0)
     except AssertionError:
         raise AssertionError(f"{command} printed:\n{printed}") from None
+
+
+def steps_in(printed: str) -> list[list[str]]:
+    """The commands of each numbered step that ``e2d init`` has printed."""
+    steps = re.split(r"(?m)^\d\. ", printed)[1:]
+    return [re.findall(r"(?m)^ {5}(.*)", step) for step in steps]
 
 
 def shell_at(machine: Machine, directory: Path, variables: Mapping[str, str]) -> Shell:

@@ -1,0 +1,129 @@
+"""``e2d init --take-over`` beside one real etcd: what it keeps, and what it refuses."""
+
+from datetime import timedelta
+
+import yaml
+
+from tests.harness.etcd.lines import line_at_hand
+from tests.harness.machines.isolated import IsolatedTestCase
+from tests.harness.nodes.agents import SECONDS
+from tests.harness.watching import until
+from tests.options import long
+
+INIT = "e2d init --take-over --store /mnt"
+CLIENTS = (
+    "--listen-client-urls https://127.0.0.1:2379"
+    " --advertise-client-urls https://127.0.0.1:2379"
+    " --cert-file a/member.crt --key-file a/member.key"
+)
+PEERS = (
+    "--listen-peer-urls https://127.0.0.1:2380"
+    " --initial-advertise-peer-urls https://127.0.0.1:2380"
+    " --initial-cluster default=https://127.0.0.1:2380"
+    " --peer-cert-file a/member.crt --peer-key-file a/member.key"
+)
+CLIENT_CA = "--trusted-ca-file a/ca.crt"
+PEER_CA = "--peer-trusted-ca-file a/ca.crt"
+ROOT = "ETCDCTL_CACERT=a/ca.crt ETCDCTL_USER=root:sesame"
+
+FILE = """
+data-dir: data
+max-wals: 0
+pre-vote: false
+initial-election-tick-advance: false
+cipher-suites: [TLS_AES_128_GCM_SHA256, TLS_AES_256_GCM_SHA384]
+log-outputs: [stderr]
+proxy: 'off'
+misspelled: secret
+peer-transport-security: {allowed-cn: [member]}
+"""
+
+
+@long
+class TakeOverTests(IsolatedTestCase):
+    """Each machine has two CAs, ``a`` and ``b``."""
+
+    def start(self, flags, line=None):
+        """A machine with an etcd."""
+        machine = self.boot(line)
+        for name in "ab":
+            ca = machine.authority(f"/srv/{name}")
+            ca.sign(ca, ca.directory, ca.now + timedelta(days=365))
+            ca.issue("member", until=ca.now + timedelta(days=365))
+        machine.path("/srv/etcd.yaml").write_text(FILE)
+        machine.sh("touch -d yesterday etcd.yaml")
+        self.pid = machine.start(f"GOGC=50 exec etcd {flags}")
+        return machine
+
+    def assert_refused(self, machine, words, variables="") -> None:
+        """It says why, and writes nothing."""
+        done = machine.run(f"{variables} {INIT}")
+        self.assertEqual(done.returncode, 1, done.stdout)
+        self.assertIn(words, done.stdout)
+        self.assertEqual(machine.sh("ls -A /mnt; ls -d node keep 2>&- || true"), "")
+        machine.close()
+
+    def run_without_service(self, machine, data, variables="") -> None:
+        """The key that etcd had is there under ``e2d run``."""
+        machine.sh(
+            f"{variables} etcdctl put kept yes; kill {self.pid}; mkdir node-data"
+        )
+        machine.sh(f"flock {data}/member/snap/db mv {data}/member node-data/")
+        machine.start("e2d run -c node/e2d.yaml", "")
+        get = f"{variables} etcdctl get kept"
+        until(get, lambda: "yes" in machine.run(get).stdout, SECONDS, 1)
+
+    def test_file(self) -> None:
+        """Lists, sections and values that are off come along. Unknown keys do not."""
+        machine = self.start("--config-file etcd.yaml")
+        printed = machine.sh(INIT)
+        self.assertIn("misspelled is left out", printed)
+        self.assertIn("--log-outputs is left out", printed)
+        self.assertNotIn("secret", printed.replace("secret keys", ""))
+        keys = yaml.safe_load(machine.sh("cat node/e2d.yaml"))
+        self.assertEqual(
+            keys["etcd"]["extraArgs"],
+            [
+                "--max-wals=0",
+                "--initial-election-tick-advance=false",
+                "--cipher-suites=TLS_AES_128_GCM_SHA256,TLS_AES_256_GCM_SHA384",
+                "--peer-cert-allowed-cn=member",
+            ],
+        )
+        self.assertEqual(keys["etcd"]["env"], {"GOGC": "50"})
+        self.assertTrue(keys["DisablePreVote"])
+        self.run_without_service(machine, "data")
+
+    def test_password_clients(self) -> None:
+        """Clients without a certificate go on, but only if they need a password."""
+        flags = f"{CLIENTS} {PEERS} {PEER_CA}"
+        self.assert_refused(self.start(flags), "or a password", ROOT)
+        machine = self.start(flags)
+        machine.sh(f"{ROOT} etcdctl user add root:sesame; {ROOT} etcdctl auth enable")
+        self.assertNotIn("sesame", machine.sh(f"{ROOT} {INIT}; cat node/e2d.yaml"))
+        self.run_without_service(machine, "default.etcd", ROOT)
+
+    def test_v2(self) -> None:
+        """The v2 API is only in the way if it has keys."""
+        machine = self.start("--enable-v2", line_at_hand("3.5"))
+        self.assertIn("--enable-v2 is left out", machine.sh(f"{INIT} --out-dir empty"))
+        machine.sh("ETCDCTL_API=2 etcdctl set a b")
+        self.assert_refused(machine, "keys in its v2 API")
+
+    def test_layouts(self) -> None:
+        """Those that the manual lists."""
+        for flags, words in (
+            (f"{CLIENTS} {CLIENT_CA}", "http and https"),
+            (f"{CLIENTS} {CLIENT_CA} {PEERS}", "--peer-trusted-ca-file"),
+            (f"{CLIENTS} {CLIENT_CA} {PEERS} --peer-trusted-ca-file b/ca.crt", "two"),
+            ("--wal-dir wal", "--wal-dir"),
+            ("--quota-backend-bytes -1", "quotaBackendBytes"),
+        ):
+            self.assert_refused(self.start(flags), words)
+
+    def test_permit(self) -> None:
+        """A store that permits an empty cluster is not taken."""
+        machine = self.start("")
+        machine.sh("e2d init --store /mnt --out-dir new")
+        self.assertIn("new-cluster.json", machine.run(INIT).stdout)
+        self.assertFalse(machine.path("/srv/node").exists())
