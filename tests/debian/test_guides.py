@@ -134,7 +134,7 @@ class TakeoverTests(DebianTestCase):
                 (own,) = (step for step in steps_in(printed) if "flock" in str(step))
                 for command in own:
                     host.sh(command)
-                return subprocess.CompletedProcess(line, 0, printed)
+                return subprocess.CompletedProcess(line, 0, f"{printed}\n")
 
             return run
 

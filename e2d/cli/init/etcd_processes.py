@@ -219,7 +219,9 @@ class EtcdProcesses(Processes):
             raise OSError(f"its file {path} is a link in a container")
         if (document := parse(text_of(file.content), ProblemLog(path))) is None:
             raise OSError(f"its file {path} is not valid YAML")
-        return _flags_in_file(document), os.stat(inside).st_mtime
+        return _flags_in_file(document) | {"config-file": path}, os.stat(
+            inside
+        ).st_mtime
 
     def _files_of(self, pid: int) -> set[str]:
         with suppress(OSError):

@@ -94,6 +94,18 @@ class TakeOverTests(IsolatedTestCase):
         self.assertTrue(keys["DisablePreVote"])
         self.run_without_service(machine, "data")
 
+    def test_no_new_gateway(self) -> None:
+        """With a file, etcd 3.4 has no JSON gateway, and gets none."""
+        machine = self.boot(line_at_hand("3.4"))
+        machine.sh("echo 'data-dir: data' >etcd.yaml; touch -d yesterday etcd.yaml")
+        machine.start("etcd --config-file etcd.yaml", "serving insecure client")
+        answer = machine.sh(
+            r"exec 3<>/dev/tcp/127.0.0.1/2379; printf 'POST /v3/maintenance/status"
+            r" HTTP/1.0\r\n\r\n' >&3; head -1 <&3"
+        )
+        self.assertIn("404", answer)
+        machine.sh(f"{INIT}; grep -e --enable-grpc-gateway=false node/e2d.yaml")
+
     def test_password_clients(self) -> None:
         """Clients without a certificate go on, but only if they need a password."""
         flags = f"{CLIENTS} {PEERS} {PEER_CA}"
@@ -120,6 +132,16 @@ class TakeOverTests(IsolatedTestCase):
             ("--quota-backend-bytes -1", "quotaBackendBytes"),
         ):
             self.assert_refused(self.start(flags), words)
+
+    def test_own_disk(self) -> None:
+        """Data is not moved off its disk."""
+        machine = self.boot()
+        machine.sh("mkdir disk; mount -t tmpfs -o mode=700 none disk")
+        machine.start("etcd --data-dir disk/etcd")
+        printed = machine.sh(INIT)
+        self.assertIn("dataDir: /srv/disk/etcd\n", machine.sh("cat node/e2d.yaml"))
+        self.assertIn("chmod g+x /srv/disk\n", printed)
+        self.assertNotIn(" mv ", printed)
 
     def test_permit(self) -> None:
         """A store that permits an empty cluster is not taken."""

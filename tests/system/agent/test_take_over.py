@@ -24,6 +24,9 @@ ETCDCTL = (
 LOGIN = "ETCDCTL_USER=root ETCDCTL_PASSWORD=sesame"
 TAKE_OVER = "e2d init --take-over"
 
+AS_BEFORE = "E2D-W56|JSON clients that have not logged in|has known bugs"
+"""Warnings about the certificates and the etcd that the cluster has brought along."""
+
 WRITER = f"""
 for ((n = 0; ; n++)); do
     if {ETCDCTL} put /app/$n $n; then echo /app/$n >>acknowledged; fi
@@ -156,8 +159,7 @@ class TakeOverTests(IsolatedTestCase):
             status = machine.status()
             self.assertIsNone(status["pause"])
             self.assertEqual(status["settings"]["differences"], [])
-            # The members' certificates have another name than e2d gives them.
-            warnings = [w for w in own_warnings(status) if "E2D-W56" not in str(w)]
+            warnings = [w for w in own_warnings(status) if not re.search(AS_BEFORE, w)]
             self.assertEqual(warnings, [])
 
     def test_after_agent(self) -> None:
@@ -186,7 +188,8 @@ class TakeOverTests(IsolatedTestCase):
         first.sh("cd keep; e2d snapshot verify -c node/e2d.yaml --drill")
         first.sh(f"{ETCDCTL} put /app/old daemon")
         third = self.machines[2]  # it never had an agent
-        third.sh(f"e2d snapshot restore --revision {revision} --yes")
+        restore = f"e2d snapshot restore --revision {revision} --yes"
+        third.sh(f"{restore} -c /etc/e2d/e2d.yaml")
         third.sh("e2d wait --for serving")
         self.assertEqual(third.sh(f"{ETCDCTL} get /app/old"), "/app/old\nagent\n")
 

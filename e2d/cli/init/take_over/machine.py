@@ -27,6 +27,7 @@ from e2d.cli.version import ETCD_TIMEOUT_SECONDS, etcd_version
 from e2d.config.portable import SERVICE_DATA
 from e2d.etcd.bundled import bundled_etcds
 from e2d.etcd.certs.pem_files import CertificateError, read_certificates
+from e2d.etcd.process.command_line import GATEWAY_FLAG
 from e2d.etcd.process.versions import GOOD_ETCD, parse_version
 from e2d.model import EtcdVersion
 from e2d.model.etcd import line_text, parse_line
@@ -95,15 +96,15 @@ class Machine:
                 f"e2d needs all data in {data}/member, without --wal-dir or links: stop"
                 " etcd, move the files there, and start it"
             )
-        target = SERVICE_DATA if os.path.exists(SERVICE_DATA) else "/var/lib"
-        has_own_disk = os.stat(data).st_dev != os.stat(target).st_dev
+        usual = filter(os.path.exists, (SERVICE_DATA, os.path.dirname(SERVICE_DATA)))
+        has_own_disk = os.stat(data).st_dev not in {os.stat(p).st_dev for p in usual}
         if has_own_disk and not f"{data}/".startswith(CLOSED_TO_SERVICE):
             self._result.keys["dataDir"] = data
             self._result.notes.append(f"the data stays in {data}, on its own disk")
             if Path(data).is_relative_to(_DEBIAN_DATA):
                 self._result.notes.append(
                     f"purging Debian's etcd-server DELETES {_DEBIAN_DATA}: mount that"
-                    f" disk at {SERVICE_DATA} instead, and remove dataDir"
+                    " disk elsewhere at the next stop, and change dataDir"
                 )
         elif data == SERVICE_DATA or os.path.lexists(f"{SERVICE_DATA}/member"):
             self._result.refusals.append(f"{SERVICE_DATA} already has a member's data")
@@ -146,11 +147,14 @@ class Machine:
         etcd ignores unknown variables and keys of its file, but refuses unknown flags.
         """
         arguments = []
+        # In 3.4, only the flag's default turns the gateway on: ``etcdmain/config.go``.
+        if "config-file" in self._flags and parse_line(running) == (3, 4):
+            flags = {GATEWAY_FLAG: "false", **flags}
         for flag, value in flags.items():
             if "not defined" not in _complaint(binary, f"--{flag}="):
                 arguments.append(f"--{flag}={self._with_paths(flag, value)}")
             elif etcd_version(binary) == running:
-                self._result.notes.append(f"{flag} is left out: etcd has no such flag")
+                self._result.notes.append(f"{flag} is left out: it is no flag of etcd")
             else:
                 self._result.refusals.append(f"{binary} has no flag --{flag}")
         if complaint := _complaint(binary, *arguments):
