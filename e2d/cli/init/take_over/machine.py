@@ -264,7 +264,9 @@ def access_commands(paths: Iterable[str]) -> Iterator[str]:
         for start in (Path(path), Path(path).resolve())
         for place in (start, *start.parents)
     }
-    groups, directories, files = set(), set(), set()
+    groups: set[str] = set()
+    directories: set[str] = set()
+    files: set[str] = set()
     for path in wanted:
         info = path.stat()
         bit = stat.S_IXOTH if path.is_dir() else stat.S_IROTH
