@@ -194,6 +194,7 @@ _TEMPLATES = {
         for name in ("diff", "restore")
         for keys in (["a"], ["--prefix", "a"], ["--namespace", "a"])
     ],
+    "e2d keys history --prefix": [["", "--since", "5"]],
     "e2d recover": [[], ["--gone", "n2,n3"]],
     "e2d recover --keep": [["n1"], ["n1", "--now"], ["n1", "--gone", "n2"]],
     "e2d snapshot fetch": [["--revision", "5", "--output", "a.db"]],
@@ -261,7 +262,7 @@ _MENTIONS = {
 
 def _pasted(command, target):
     (completed,) = commands_of(target.complete(Advice(command)))
-    blanks = {"N": "3", "TIME": "1d ago"}
+    blanks = {"N": "3", "TIME": "1d ago", "URL": "s3://b/"}
     return parsed([blanks.get(word, word) for word in shlex.split(completed.line)])
 
 
