@@ -23,6 +23,7 @@ from typing import BinaryIO
 
 from attrs import frozen
 
+from e2d.advice import quoted
 from e2d.archive.bbolt.reader import BboltError, Database, Read, open_database
 from e2d.archive.bbolt.writer import Row, create_like
 from e2d.archive.rows import (
@@ -206,17 +207,16 @@ def _choose(
 def _refuse_unused(prefixes: set[bytes], exclusions: set[bytes]) -> None:
     """See Note [Nothing matched]."""
     if prefixes:
-        below = (
-            f" below --prefix '{escape_key(max(prefixes))}'" if any(prefixes) else ""
-        )
+        prefix = escape_key(max(prefixes))
+        below = f" below --prefix {quoted(prefix)}" if prefix else ""
         raise UndoError(
             f"this backup has no key{below}, apart from excluded keys and e2d's own, so"
             " no file was written: correct --prefix or --exclude"
         )
     if exclusions:
         raise UndoError(
-            f"--exclude '{escape_key(min(exclusions))}' matches none of the chosen"
-            " keys, so no file was written: correct it, or leave it out"
+            f"--exclude {quoted(escape_key(min(exclusions)))} matches none of the"
+            " chosen keys, so no file was written: correct it, or leave it out"
         )
 
 

@@ -173,15 +173,13 @@ class CommandTests(SynchronousTestCase):
             "--exclude /old/",
             "--prefix /shop/ --exclude /other",
         ):
-            self.assertIn(
-                f"'{options.split()[-1]}' matches none", self.refusal(options)
-            )
+            self.assertIn(f"{options.split()[-1]} matches none", self.refusal(options))
 
     def test_useless_prefix(self) -> None:
         """It is mistyped, or has only deleted, excluded or e2d's own keys."""
         for prefix in ("/shp/", "/old/", "/shop/secrets/", "/.e2d/"):
             options = f"--prefix /shop/ --prefix {prefix} --exclude /shop/secrets/"
-            self.assertIn(f"no key below --prefix '{prefix}'", self.refusal(options))
+            self.assertIn(f"no key below --prefix {prefix},", self.refusal(options))
         self.assertIn("has no key, apart", self.refusal("--exclude /"))
 
     def test_standard_output(self) -> None:
