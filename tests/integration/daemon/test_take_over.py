@@ -133,6 +133,13 @@ class TakeOverTests(IsolatedTestCase):
         ):
             self.assert_refused(self.start(flags), words)
 
+    def test_kubeadm(self) -> None:
+        """Its pod is recognized by its CA, even if etcd has a relative path."""
+        machine = self.start(f"{CLIENTS} {CLIENT_CA} {PEERS} {PEER_CA}")
+        machine.sh("install -D a/ca.crt /etc/kubernetes/pki/etcd/ca.crt")
+        machine.sh("install -D /dev/null /etc/kubernetes/manifests/etcd.yaml")
+        self.assert_refused(machine, "from-kubeadm", "cd /etc;")
+
     def test_own_disk(self) -> None:
         """Data is not moved off its disk."""
         machine = self.boot()

@@ -47,7 +47,10 @@ _DEBIAN_DATA = "/var/lib/etcd"
 
 def require_plain(member: LocalEtcd) -> int:
     """Return etcd's pid, if its settings are known and Kubernetes does not run it."""
-    distribution = distribution_of(member.flags.get("trusted-ca-file"))
+    ca = member.flags.get("trusted-ca-file")
+    if ca and member.pid:
+        ca = EtcdProcesses().path_here(member.pid, ca) or ca
+    distribution = distribution_of(ca)
     if distribution.program or member.title.startswith("k3s"):
         raise Failed("k3s and RKE2 run their own etcd; for backups, use --agent")
     if distribution != PLAIN and os.path.exists(
