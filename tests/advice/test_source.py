@@ -227,7 +227,7 @@ def commands_in(source):
         match name, node.args:
             case "restore_command", nodes:
                 fixed = "e2d snapshot restore"
-            case "Command" | "_pasted", [ast.Constant(value=str(fixed)), *nodes]:
+            case "Command" | "pasted", [ast.Constant(value=str(fixed)), *nodes]:
                 fixed = fixed.removeprefix("sudo ")
             case _:
                 continue
@@ -245,8 +245,9 @@ _MENTIONS = {
     "cli/backups/reading.py": {"e2d snapshot verify"},
     "cli/init/compose.py": {"e2d recover --new-cluster"},
     "cli/init/instructions.py": {"e2d status", "e2d scale 3"},
-    "cli/init/settings.py": {"e2d scale 3", "e2d recover --new-cluster"},
+    "cli/init/settings.py": {"e2d scale 3", "e2d recover --new-cluster", "e2d resume"},
     "cli/init/store.py": {"e2d run", "e2d recover --new-cluster"},
+    "cli/init/take_over/steps.py": {"e2d status", "e2d status --full"},
     "cli/keys/commands.py": {"e2d keys history"},
     "cli/keys/restore_keys.py": {"e2d keys history"},
     "cli/keys/undo_output.py": {"e2d keys history"},

@@ -124,8 +124,9 @@ def _add_compaction(result: Translation, flags: Mapping[str, str]) -> None:
             result.keys["compactionInterval"] = format_duration(seconds)
             return
     result.refusals.append(
-        f"e2d compacts only by time, and etcd has --auto-compaction-mode={mode} with"
-        f" the retention {retention}: restart etcd with the mode periodic"
+        f"e2d compacts only by time, and etcd has the compaction mode {mode} with"
+        f" the retention {retention}: restart etcd with"
+        " --auto-compaction-mode=periodic"
     )
 
 

@@ -18,7 +18,8 @@ from e2d.support.files import database_in
 
 _FILE = f"{SERVICE_DIRECTORY}/e2d.yaml"
 _COPY = "cp -r --backup=numbered"
-_OWN_KEYS = pasted("chown -R e2d:", f"{SERVICE_DIRECTORY}/pki")
+_OWN_KEYS = pasted("chown -R", "e2d:", f"{SERVICE_DIRECTORY}/pki")
+_DRILL = pasted("e2d snapshot verify -c node/e2d.yaml --drill")
 _START = pasted("systemctl enable --now --no-block e2d")
 
 
@@ -112,7 +113,7 @@ class Handover:
             ),
             *stop,
             move,
-            pasted("chown -R e2d:", target),
+            pasted("chown -R", "e2d:", target),
             _START,
             pasted("e2d wait --for serving --timeout 5m"),
         ]
@@ -165,7 +166,7 @@ with the key of the backups. The others differ in addresses and certificates.
 If you change the configuration or a key there, bring this copy up to date.
 {needed}
 To test the backups:
-{pasted("e2d snapshot verify -c node/e2d.yaml --drill")}
+{_DRILL}
 
 If all machines are lost, do not run `e2d init` again. Copy node/ to each new
 machine, correct the addresses in node/e2d.yaml, and run there:
