@@ -8,9 +8,10 @@ Note [The end of a keep]
 ------------------------
 A clock that jumps ahead must not end a keep. So no clock is asked, but the dates of the
 later snapshots. They show that time has passed up to the last one before the end. What
-was left of the keep then must pass again between snapshots that are dated after the
-end. In a busy cluster that is a minute. After a jump of years it would be years, and
-no retention keeps so much evidence, so `_LONGEST_DOUBT` is enough.
+was left of the keep then must pass again between the snapshots that follow it, and a
+leap between two of those counts for little. In a busy cluster that takes a minute.
+After a jump of years it would take years, and no retention keeps so much evidence, so
+`_LONGEST_DOUBT` is enough.
 """
 
 from __future__ import annotations
@@ -18,6 +19,7 @@ from __future__ import annotations
 import secrets
 from collections.abc import Callable, Collection, Iterable, Mapping
 from datetime import UTC, datetime, timedelta
+from itertools import pairwise
 
 from attrs import field, frozen
 
@@ -44,8 +46,15 @@ NAME_PATTERN = r"(?![0-9a-f]{8}$|(?:latest|original)$)[A-Za-z][-A-Za-z0-9_]{0,62
 _FORMAT = 1
 _READS_AT_ONCE = 8
 
-_LONGEST_DOUBT = timedelta(days=7)
-"""How long a clock must have run after a jump before its date ends a keep."""
+_LONGEST_DOUBT = timedelta(days=5)
+"""
+How long a clock must have run after a jump before its date ends a keep.
+
+The default's seven daily snapshots always span that, so an ended keep stays ended.
+"""
+
+_LONGEST_STEP = timedelta(days=2)
+"""The most time that is believed to have passed between two snapshots."""
 
 
 @frozen(kw_only=True)
@@ -75,26 +84,35 @@ class Mark:
         """
         Whether the mark asks to keep its snapshot. See Note [The end of a keep].
 
-        :param others: snapshots of the store. With fewer, a keep only ends later.
+        :param others: snapshots of the store, with the newest among them.
         """
         if self.until is None:
             return False
         if all(name.taken_at <= self.until for name in others):  # the usual, quick case
             return True
         own = self.snapshot
-        dates = [
-            name.taken_at
-            for name in others
-            if name > own and name.folder.lineage == own.folder.lineage
-        ]
-        before = max([own.taken_at, *(date for date in dates if date <= self.until)])
-        after = [date for date in dates if date > self.until]
+        before = own.taken_at
+        after: list[datetime] = []
+        for name in sorted(others):
+            if name <= own or name.folder.lineage != own.folder.lineage:
+                continue
+            if name.taken_at > self.until:
+                after.append(name.taken_at)
+            else:
+                before, after = name.taken_at, []
+        steps = (min(end - start, _LONGEST_STEP) for start, end in pairwise(after))
         left = min(self.until - before, _LONGEST_DOUBT)
-        return not after or max(after) - min(after) < left
+        return not after or sum(steps, timedelta()) < left
+
+    @property
+    def end(self) -> str | None:
+        """The end of the keep, as JSON has it."""
+        if self.until == FOREVER:
+            return "forever"
+        return self.until.isoformat() if self.until else None
 
     def encode(self, keys: SnapshotKeys) -> bytes:
         """Encode the mark, signed as a manifest is. Blocks."""
-        until = self.until and self.until.isoformat()
         # Not the manifest's keys: after a rekey, the copy has another manifest.
         phrase = keys.passphrase
         wrapped = [phrase.wrap(secrets.token_bytes(KEY_BYTES))] if phrase else []
@@ -103,7 +121,7 @@ class Mark:
             "marks": str(self.snapshot),
             "saved": self.is_saved,
             "name": self.name,
-            "until": "forever" if self.until == FOREVER else until,
+            "until": self.end,
             "serial": self.serial,
             "keys": wrapped,
         }

@@ -112,10 +112,22 @@ class EndTests(SynchronousTestCase):
 
     def test_clock_jumps(self):
         """Days with a clock that is far ahead do not end it."""
-        ahead = [70 * YEAR + number * DAY for number in range(7)]
+        ahead = [70 * YEAR + number * DAY for number in range(5)]
         self.assertTrue(self.is_kept(DAY, *ahead))
         self.assertTrue(self.is_kept(DAY, *ahead, 9 * DAY))
 
+    def test_several_jumps(self):
+        """The years between wrong dates have not passed."""
+        self.assertTrue(self.is_kept(DAY, 70 * YEAR, 9 * DAY, 20 * YEAR))
+        self.assertTrue(self.is_kept(DAY, 20 * YEAR, 70 * YEAR))
+
+    def test_clock_corrected(self):
+        """A keep that a wrong clock has ended is in force again."""
+        ahead = [70 * YEAR + number * DAY for number in range(9)]
+        self.assertFalse(self.is_kept(DAY, *ahead))
+        self.assertTrue(self.is_kept(DAY, *ahead, 11 * DAY))
+
     def test_long_after(self):
-        """It ends although the snapshots from around its date are gone."""
-        self.assertFalse(self.is_kept(8 * YEAR, 8 * YEAR + 7 * DAY))
+        """It stays ended when only the seven daily snapshots of the default are left."""
+        daily = [8 * YEAR + number * DAY - MINUTE for number in range(6)]
+        self.assertFalse(self.is_kept(*daily, daily[-1] + 2 * MINUTE))
