@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from datetime import datetime, timedelta
-from itertools import product
+from itertools import groupby, product
 from math import ceil, inf
 from operator import attrgetter
 from statistics import median
@@ -36,6 +36,9 @@ The snapshot that each range starts from is kept, despite the retention policy.
 """
 
 _MAX_UPLOAD_TIME = timedelta(days=1)
+
+_LEAP = timedelta(days=31)
+"""A clock is doubted if it has moved on by more between two snapshots."""
 
 _WRONG_DATE_RATIO = 20
 """
@@ -106,8 +109,8 @@ def keeping_rules(
         "hourly": _newest_of_each(dated, policy.hourly, hour_of),
         "daily": _newest_of_each(dated, policy.daily, datetime.date),
         "weekly": _newest_of_each(dated, policy.weekly, _week),
-        "monthly": _newest_of_each(dated, policy.monthly, attrgetter("year", "month")),
-        "yearly": _newest_of_each(dated, policy.yearly, attrgetter("year")),
+        "monthly": _newest_of_long(dated, policy.monthly, attrgetter("year", "month")),
+        "yearly": _newest_of_long(dated, policy.yearly, lambda date: (date.year,)),
     }
     rules: dict[SnapshotName, list[str]] = {stored.name: [] for stored in newest_first}
     for rule, snapshots in kept.items():
@@ -268,6 +271,28 @@ def _newest_of_each(
     for stored in newest_first:
         newest.setdefault(period(stored.name.taken_at), stored)
     return list(newest.values())[:count]
+
+
+def _newest_of_long(
+    newest_first: Sequence[StoredSnapshot],
+    count: int,
+    period: Callable[[datetime], tuple[int, ...]],
+) -> list[StoredSnapshot]:
+    """
+    The newest snapshot of each month or year. A wrong clock must not cost one of those.
+
+    So a period that the clock returns to keeps its earlier snapshot too. One that is
+    later than the present period is not counted, nor is the present one after a leap.
+    """
+    if not (count and newest_first):
+        return []
+    groups = groupby(newest_first, lambda stored: period(stored.name.taken_at))
+    runs = [(key, list(run)) for key, run in groups]
+    present, own = runs[0]
+    if len(runs) > 1 and own[-1].name.taken_at - runs[1][1][0].name.taken_at > _LEAP:
+        count += 1
+    oldest = sorted({key for key, _run in runs if key <= present})[-count:][0]
+    return [run[0] for key, run in runs if key >= oldest]
 
 
 def _week(moment: datetime) -> Hashable:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from datetime import datetime, timedelta
+from datetime import date, datetime, timedelta
 
 from attrs import evolve
 
@@ -97,6 +97,29 @@ class RetentionTests(SynchronousTestCase):
                 "2023-12-31": ["yearly"],
             },
         )
+
+    def left_after(self, dates: list[date], policy: RetentionPolicy) -> set[date]:
+        """The dates that are left if snapshots are pruned after each new one."""
+        left: set[StoredSnapshot] = set()
+        for number, day in enumerate(dates):
+            name = evolve(taken(number), taken_at=datetime.combine(day, START.timetz()))
+            left.add(StoredSnapshot(name=name, stored_bytes=1))
+            catalogue = Catalogue(snapshots=tuple(left), unfinished=(), unknown=())
+            left -= set(expired_snapshots(catalogue, FOLDER, policy))
+        return {stored.name.taken_at.date() for stored in left}
+
+    def test_long_rules_and_wrong_clock(self) -> None:
+        """A date that is wrong for a while costs no month and no year."""
+        policy = evolve(NOTHING, last=2, monthly=3, yearly=3)
+        before = [date(2024, 12, 1) + timedelta(days=20 * each) for each in range(27)]
+        after = [before[-1] + timedelta(days=each) for each in (1, 2, 3)]
+        expected = self.left_after(before + after, policy)
+        for wrong in ("1970-01-01", "2025-06-01", "2027-05-05", "2099-01-01"):
+            for times in (1, 5):
+                dates = before + [date.fromisoformat(wrong)] * times + after
+                left = self.left_after(dates, policy)
+                self.assertEqual(expected - left, set(), wrong)
+                self.assertLessEqual(len(left - expected), 1, wrong)
 
     def test_after_a_pause(self) -> None:
         """A cluster that was off for a year loses no backups by that."""
