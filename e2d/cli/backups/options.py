@@ -6,6 +6,7 @@ import re
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 from functools import wraps
+from math import ceil
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -139,10 +140,19 @@ def point_options(command: Callable[..., Any]) -> Callable[..., Any]:
     )(decorated)
 
 
+def years_as_days(text: str) -> str:
+    """Rewrite a duration such as ``7y`` in days, never fewer than the calendar has."""
+    return re.sub(
+        r"^([0-9]{1,3}(?:\.[0-9]{1,3})?)y",
+        lambda years: f"{ceil(float(years[1]) * 365.25)}d",
+        text,
+    )
+
+
 def parse_moment(text: str, now_at: datetime, option: str = "--time") -> datetime:
     """Parse a time that is not in the future. As in kubectl, ``10m`` is an age."""
-    if re.fullmatch(r"([0-9.]+[smhd])+", text):
-        text += " ago"
+    if re.fullmatch(r"([0-9.]+[smhd])+", age := years_as_days(text)):
+        text = f"{age} ago"
     moment = parse_time(text, now_at, option)
     if moment > now_at:
         problem = f"{local_time(moment)} is in the future"

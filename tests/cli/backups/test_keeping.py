@@ -51,7 +51,7 @@ class RequestTests(SynchronousTestCase):
     def test_bad_input(self):
         """It is refused before any configuration is read."""
         names = ("", "deadbeef", "latest", "original", "a.db", "a/b", "1st", "a" * 64)
-        spans = ("", "7", "-1d", "y", "999y", "7years", "1y-1d")
+        spans = ("", "7", "-1d", "y", "999y", "7years", "1y-1d", "6m")
         for command, words in (
             *((save, [f"--name={name}"]) for name in (*names, "a\n", "é")),
             *((save, [f"--keep={span}"]) for span in spans),
@@ -59,4 +59,4 @@ class RequestTests(SynchronousTestCase):
         ):
             done = CliRunner().invoke(command, words)
             self.assertEqual(done.exit_code, 2, words)
-            self.assertIn("give", done.output, words)
+            self.assertIn(": give ", done.output, words)

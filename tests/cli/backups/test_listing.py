@@ -223,6 +223,7 @@ class DrillsTests(Case):
         self.assertEqual(self.listed(), [(1, False), (1, True), (2, False)])
         self.assertEqual(self.listed("--since", "2d"), [(2, False)])
         self.assertEqual(len(self.listed("--since", "500d")), 4)
+        self.assertEqual(self.listed("--since", "1y"), [(1, True), (2, False)])
 
     def test_refused(self) -> None:
         """A drill by hand is recorded if its backup is unusable, but not for a typo."""

@@ -11,7 +11,7 @@ import click
 from attrs import evolve, frozen
 
 from e2d.advice import Advice, Command
-from e2d.cli.backups.options import local_time
+from e2d.cli.backups.options import local_time, years_as_days
 from e2d.cli.daemon.access import DaemonLocation, read_status
 from e2d.cli.terminal import Failed, Unreachable
 from e2d.config.quantities import parse_duration
@@ -23,9 +23,6 @@ if TYPE_CHECKING:
     from e2d.config.configuration import Configuration
     from e2d.interfaces import IEtcdClient, ISnapshotStore
 
-_DAYS_A_YEAR = 365.25
-"""Rounded up, a number of such years is never shorter than the calendar's."""
-
 _NOT_KNOWN = "cannot tell whether a node of e2d 1.6 would prune the snapshot: "
 
 
@@ -33,10 +30,10 @@ def parse_keep(_context: object, _option: object, text: str | None) -> float | N
     """Read how long to keep a snapshot, in seconds, as a callback of an option."""
     if text is None or text == "forever":
         return inf if text else None
-    if years := re.fullmatch(r"([0-9]{1,3}(?:\.[0-9]{1,3})?)y(.*)", text):
-        text = f"{ceil(float(years[1]) * _DAYS_A_YEAR)}d{years[2]}"
+    if re.fullmatch(r"[0-9.]+m", text):
+        raise click.BadParameter("m means minutes, not months: give hours or days")
     try:
-        if (seconds := parse_duration(text)) >= 0:
+        if (seconds := parse_duration(years_as_days(text))) >= 0:
             return seconds
     except ValueError:
         pass
@@ -160,8 +157,4 @@ def keep_text(mark: Mark, configuration: Configuration) -> str:
 
 def keep_document(mark: Mark) -> dict[str, object]:
     """A mark's name and keep, as JSON."""
-    until = mark.until and mark.until.isoformat()
-    return {
-        "label": mark.name,
-        "kept_until": "forever" if mark.until == FOREVER else until,
-    }
+    return {"label": mark.name, "kept_until": mark.end}

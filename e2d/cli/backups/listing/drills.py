@@ -35,7 +35,7 @@ type _Clusters = dict[ClusterFolder, list[PastDrill]]
     metavar="T",
     default="400d",
     show_default=True,
-    help="An age such as 90d, or a time such as '2026-03-01 00:00'.",
+    help="An age such as 90d or 1y, or a time such as '2026-03-01 00:00'.",
 )
 @json_option
 def drills(config: str | None, since: str, *, as_json: bool) -> None:
