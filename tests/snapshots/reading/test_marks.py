@@ -128,6 +128,6 @@ class EndTests(SynchronousTestCase):
         self.assertTrue(self.is_kept(DAY, *ahead, 11 * DAY))
 
     def test_long_after(self):
-        """It stays ended when only the seven daily snapshots of the default are left."""
+        """It stays ended when only the default's seven daily snapshots are left."""
         daily = [8 * YEAR + number * DAY - MINUTE for number in range(6)]
         self.assertFalse(self.is_kept(*daily, daily[-1] + 2 * MINUTE))

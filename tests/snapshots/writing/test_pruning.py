@@ -19,6 +19,7 @@ from e2d.snapshots.reading.marks import FOREVER, Mark, MarkCheck
 from e2d.snapshots.writing.pruning import Pruner
 from tests.archive.snapshot_names import FOLDER
 from tests.options import examples, slow
+from tests.simulation.changed import load_changed
 from tests.snapshots.crowded import CrowdedStore, old_backup
 from tests.snapshots.saved import at_once
 from tests.snapshots.stores.listings import ShortPages
@@ -229,3 +230,25 @@ class MarkTests(SynchronousTestCase):
         pruning = self.successResultOf(self.pruner.remove(due, self.names))
         self.assertEqual(set(due) - set(pruning.removed), {self.own})
         self.assertEqual(self.left(), 3)
+
+    def test_saved(self):
+        """e2d's own snapshots do not push out one that is only marked."""
+        self.store.unlisted = set()
+        self.mark(None)
+        self.assertEqual(self.left(), 3)
+
+    @slow
+    def test_mutants(self):
+        """The tests above notice a pruner that overlooks what a mark says."""
+        pruning, rules = "snapshots.writing.pruning", "archive.retention"
+        keeps = "await self.marks.keeps(mark, listed)"
+        for test, *edit in (
+            (self.test_kept, pruning, keeps, "False"),
+            (self.test_kept_after_preview, pruning, keeps, f"is_dry and {keeps}"),
+            (self.test_not_signed, pruning, keeps, "mark and mark.is_in_force(listed)"),
+            (self.test_saved, rules, "marked[:last] + unmarked", "newest_first"),
+        ):
+            code = load_changed(self.id(), [pruning, rules], [tuple(edit)], [pruning])
+            self.setUp()
+            self.pruner = code[pruning].Pruner(self.store, TWO, marks=self.pruner.marks)
+            self.assertRaises(self.failureException, test)
