@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import sys
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress
@@ -29,6 +30,7 @@ from e2d.snapshots.reading.before_start import StoreSurvey
 from e2d.snapshots.reading.choosing import Backup
 from e2d.snapshots.reading.contents import answer, contents_of
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys, load_keys
+from e2d.snapshots.reading.marks import NAME_PATTERN
 from e2d.snapshots.reading.outline import catalogue_in
 from e2d.snapshots.reading.protection import Weakness
 from e2d.snapshots.restoring.fetching import SnapshotFetcher
@@ -70,8 +72,7 @@ def with_backup[T](
     :param as_of: read the store as it was in this period, instead of as it is now.
     :param on_refusal: is told why no backup of the store could be chosen.
     """
-    path = None if version is None or not os.path.isfile(version) else version
-
+    path = _as_file(version, configuration)
     if path is not None and wanted and wanted.at:
         raise WrongUsage(
             f"{printable(path)} is a file, and has no change log: leave out --revision"
@@ -104,6 +105,18 @@ def with_backup[T](
             ) from None
 
     return with_store(configuration, run, path, as_of)
+
+
+def _as_file(version: str | None, configuration: Configuration) -> str | None:
+    """Return ``version`` if it is the path of a file, and cannot mean a snapshot."""
+    if version is None or not os.path.isfile(version):
+        return None
+    if configuration.snapshot.file and re.fullmatch(NAME_PATTERN, version):
+        raise WrongUsage(
+            f"{version} is a file here, and may also be a snapshot's name: write"
+            f" ./{version} for the file, or give the snapshot's version"
+        )
+    return version
 
 
 async def _choose(
