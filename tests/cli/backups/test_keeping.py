@@ -1,17 +1,29 @@
-"""What ``--name``, ``--keep`` and ``--for`` ask for."""
+"""What ``--name``, ``--keep`` and ``--for`` ask for, and where that arrives."""
 
+import os
+from contextlib import chdir
 from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from types import SimpleNamespace
 
 from click.testing import CliRunner
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.cli.backups import access
+from e2d.cli.backups.keeping import command as keeping
 from e2d.cli.backups.keeping.command import keep
 from e2d.cli.backups.keeping.request import KeepRequest, parse_keep, time_not_before
+from e2d.cli.backups.reading import verify
 from e2d.cli.backups.saving import save
+from e2d.interfaces import StoreError
+from e2d.snapshots import opening
 from e2d.snapshots.reading.marks import FOREVER, Mark
 from tests.archive.snapshot_names import FOLDER
 from tests.snapshots.crowded import old_backup
+from tests.snapshots.saved import at_once
+from tests.snapshots.writing.changes.logged import result
+from tests.snapshots.writing.copy.copied import Copied
 
 NOW = datetime(2027, 3, 1, tzinfo=UTC)
 OLD = Mark(snapshot=old_backup(FOLDER, 1, 1), name="old", until=NOW, serial=2**40)
@@ -60,3 +72,64 @@ class RequestTests(SynchronousTestCase):
             done = CliRunner().invoke(command, words)
             self.assertEqual(done.exit_code, 2, words)
             self.assertIn(": give ", done.output, words)
+
+
+CONFIGURATION = """
+apiVersion: e2d.crit.sh/v1beta1
+snapshot: {file: "file:///store/", encryption: false, copy: {file: "file:///copy/"}}
+"""
+
+
+class CommandTests(SynchronousTestCase):
+    """A store and its copy have a snapshot."""
+
+    def setUp(self):
+        """Let the commands use them."""
+        self.world = world = Copied(self.mktemp())
+        world.save()
+        world.copy()
+        self.own = world.saving.names()[-1]
+        pool = SimpleNamespace(run=at_once, reactor=None)
+        for module in (keeping, access):
+            self.patch(
+                module,
+                "with_store",
+                lambda _, work, *__: result(work(pool, world.store)),
+            )
+        self.patch(opening, "make_copy_store", lambda *_: world.target)
+        self.path = os.path.abspath(self.mktemp())
+        Path(self.path).write_text(CONFIGURATION)
+
+    def run_command(self, command, *words):
+        """The result of a command."""
+        return CliRunner().invoke(
+            command, ["-c", self.path, *words], catch_exceptions=False
+        )
+
+    def name_it(self):
+        """Change the mark in a way that needs no daemon."""
+        return self.run_command(keep, self.own.version, "--name=audit", "--for=0")
+
+    def test_copy(self):
+        """It has the mark at once, or the command fails."""
+        self.world.target.refusal = StoreError("down")
+        failed = self.name_it()
+        self.assertEqual(failed.exit_code, 1)
+        self.assertIn("but not in its copy: down", failed.stderr)
+        self.world.target.refusal = None
+        self.assertEqual(self.name_it().exit_code, 0)
+        for store in (self.world.store, self.world.target):
+            mark = Mark.decode(self.own, store.content[self.own.mark])
+            self.assertEqual(mark.name, "audit")
+
+    def test_file_of_that_name(self):
+        """It is not read in the snapshot's place."""
+        self.name_it()
+        directory = Path(self.mktemp())
+        directory.mkdir()
+        with chdir(directory):
+            self.assertIn(self.own.version, self.run_command(verify, "audit").stdout)
+            Path("audit").touch()
+            refused = self.run_command(verify, "audit")
+        self.assertEqual(refused.exit_code, 2)
+        self.assertIn("write ./audit", refused.stderr)

@@ -22,7 +22,6 @@ from e2d.cli.terminal import (
     Failed,
     WrongUsage,
     confirm_with_reactor,
-    print_note,
     print_result,
     require_terminal,
 )
@@ -32,7 +31,6 @@ from e2d.snapshots.reading.choosing import BackupChooser
 from e2d.snapshots.reading.encryption_keys import load_keys
 from e2d.snapshots.reading.marks import FOREVER, Mark, MarkCheck, read_mark
 from e2d.snapshots.reading.outline import catalogue_in
-from e2d.snapshots.stores.listing import MAX_CHECKED, first_snapshots
 from e2d.snapshots.writing.pruning import is_whole
 
 if TYPE_CHECKING:
@@ -88,7 +86,6 @@ def keep(
         keys = await pool.run(lambda: load_keys(configuration))
         snapshot = await BackupChooser(store, keys, run_in_pool=pool.run).find(version)
         await request.require_free_name(store, snapshot)
-        await _require_copied(configuration, store, snapshot)
         old = await read_mark(store, snapshot)
         if old is None or await MarkCheck(lambda: keys, pool.run).doubt(old):
             old = Mark(snapshot=snapshot, until=FOREVER if old else None)
@@ -103,9 +100,9 @@ def keep(
             )
         content = await pool.run(lambda: mark.encode(keys))
         await store.write(snapshot.mark, content)
-        await _tell_copy(configuration, pool, snapshot, content)
         if mark.until and not await is_whole(store, snapshot):
             raise Failed(f"{snapshot.version} has just been pruned: choose another")
+        await _tell_copy(configuration, pool, snapshot, content)
         return mark
 
     mark = with_store(configuration, change)
@@ -136,28 +133,18 @@ async def _ask_etcd(
         await client.close()
 
 
-async def _require_copied(
-    configuration: Configuration, store: ISnapshotStore, snapshot: SnapshotName
-) -> None:
-    """Refuse a snapshot whose mark the copy would never look at."""
-    if configuration.snapshot.copy.file is None:
-        return
-    first, _is_all = await first_snapshots(store, snapshot.folder)
-    if all(stored.name != snapshot for stored in first.snapshots):
-        raise Failed(
-            f"the store has over {MAX_CHECKED} older snapshots, so its copy would not"
-            f" learn that {snapshot.version} is kept: prune the store, or save a new"
-            " snapshot with --keep"
-        )
-
-
 async def _tell_copy(
     configuration: Configuration,
     pool: SnapshotThreads,
     snapshot: SnapshotName,
     content: bytes,
 ) -> None:
-    """Write the mark to the copy now: a release may be pruned before it is copied."""
+    """
+    Write the mark to the copy now.
+
+    The daemon may not: it looks only at a generation's first snapshots, prunes a full
+    copy before it can write there, and may prune a released snapshot first.
+    """
     from e2d.snapshots.opening import make_copy_store
 
     try:
@@ -165,4 +152,7 @@ async def _tell_copy(
         if copy is not None and await is_whole(copy, snapshot):
             await copy.write(snapshot.mark, content)
     except StoreError as error:
-        print_note(f"the copy has its earlier mark until e2d can reach it: {error}")
+        raise Failed(
+            f"{snapshot.version} is marked in the store, but not in its copy: {error};"
+            " run the command again"
+        ) from None
