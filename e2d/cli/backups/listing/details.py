@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from contextlib import closing, suppress
+from contextlib import suppress
 from datetime import timedelta
-from functools import partial
 from typing import TYPE_CHECKING
 
 from attrs import Factory, define, evolve
@@ -14,9 +13,8 @@ from e2d.archive.catalogue import Catalogue, StoredSnapshot
 from e2d.archive.names import SnapshotName
 from e2d.archive.retention import keeping_rules
 from e2d.interfaces import ISnapshotStore, StoreError
-from e2d.snapshots.reading.marks import Mark, read_mark
+from e2d.snapshots.reading.marks import Mark, read_marks_of
 from e2d.snapshots.restoring.drill.history import PastDrill, past_drills
-from e2d.snapshots.stores.read_ahead import CallsAhead
 
 if TYPE_CHECKING:
     from e2d.snapshots.writing.pruning import Pruner
@@ -75,19 +73,15 @@ class DetailReader:
         """The details of all snapshots of one cluster, which come oldest first."""
         found = {stored.name: Details(stored) for stored in snapshots}
         try:
-            await self._add_marks(found)
+            marked = (stored.name for stored in snapshots if stored.is_marked)
+            for mark in await read_marks_of(self._store, marked):
+                found[mark.snapshot].mark = mark
             await self._add_drills(found)
             reasons = await self._reasons(found)
         except StoreError as error:
             self.problem = self.problem or error
             return [evolve(details, kept_by=None) for details in found.values()]
         return [evolve(found[name], kept_by=reasons[name]) for name in found]
-
-    async def _add_marks(self, found: dict[SnapshotName, Details]) -> None:
-        plan = [(name, 0) for name in found if found[name].stored.is_marked]
-        with closing(CallsAhead(partial(read_mark, self._store), plan)) as marks:
-            for name, _size in plan:
-                found[name].mark = await marks.result(name)
 
     async def _add_drills(self, found: dict[SnapshotName, Details]) -> None:
         oldest = min(found, key=lambda name: name.taken_at)
