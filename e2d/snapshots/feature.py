@@ -40,7 +40,8 @@ from e2d.snapshots.reading.change_log import LogWait
 from e2d.snapshots.reading.lost import copy_back, undelete
 from e2d.snapshots.reading.polling import StoreCheck
 from e2d.snapshots.reading.status_page import TimelineReader
-from e2d.snapshots.restoring.drill.service import DrillService, drill_warnings
+from e2d.snapshots.restoring.drill.reasons import drill_warnings
+from e2d.snapshots.restoring.drill.service import DrillService
 from e2d.snapshots.writing.changes.upkeep import LogUpkeep
 from e2d.snapshots.writing.claiming import StoreClaims
 from e2d.snapshots.writing.duties import SnapshotDuties

@@ -23,7 +23,7 @@ from e2d.cluster.etcd_keys import (
 from e2d.cluster.key_text import cited
 from e2d.cluster.restarts.record import RESTART, RestartRecord, encode_restart
 from e2d.model import MemberID
-from e2d.snapshots.restoring.drill.service import drill_warnings
+from e2d.snapshots.restoring.drill.reasons import drill_warnings
 from e2d.status.report import RestartReport
 from e2d.status.sentences import restart_rows
 

@@ -15,7 +15,7 @@ from e2d.api.systemd import status_line
 from e2d.cli.status.rendering import status_lines
 from e2d.cluster.etcd_keys import DrillReason, DrillRecord
 from e2d.model.codes import Code
-from e2d.snapshots.restoring.drill.service import drill_warnings
+from e2d.snapshots.restoring.drill.reasons import drill_warnings
 from e2d.status.document import Status, status_of
 from e2d.status.findings import findings_of, listed
 from e2d.status.json_form import from_json, to_json

@@ -29,14 +29,13 @@ from attrs import define, evolve, field
 from twisted.internet.defer import Deferred, DeferredLock
 from twisted.logger import Logger
 
-from e2d.advice import cut
 from e2d.advice.problem import Problem
 from e2d.archive.names import SnapshotName
 from e2d.cluster.backups.change_log import (
     RESTORE_START_SECONDS,
     expected_restore_seconds,
 )
-from e2d.cluster.backups.drills import DrillSchedule, DrillView, cited_reason
+from e2d.cluster.backups.drills import DrillSchedule, DrillView
 from e2d.cluster.backups.scheduling import Reason
 from e2d.cluster.etcd_keys import (
     DRILL,
@@ -45,7 +44,6 @@ from e2d.cluster.etcd_keys import (
     LastSnapshot,
     encode_drill,
 )
-from e2d.cluster.key_text import MAX_QUOTED
 from e2d.cluster.quota import disk_seconds
 from e2d.interfaces import (
     EtcdError,
@@ -57,13 +55,11 @@ from e2d.interfaces import (
     StoreError,
 )
 from e2d.model import JobKind, JobProgress
-from e2d.model.codes import Code
-from e2d.model.summary import DRILL_FAILED, DRILLS_SKIPPED
 from e2d.snapshots.restoring.drill.history import DrillRecorder
 from e2d.snapshots.restoring.drill.live import LiveSnapshots
+from e2d.snapshots.restoring.drill.reasons import drill_warnings, reason_of
 from e2d.snapshots.restoring.drill.room import DrillRunning, DrillSkipped, NoEtcdToDrill
 from e2d.status.report import DrillReport
-from e2d.status.warnings import StatusWarning, coded
 from e2d.support.deadlines import finishes_within
 from e2d.support.jobs import STOP_SECONDS, JobRunner
 from e2d.support.services import PeriodicService
@@ -243,18 +239,18 @@ class DrillService(PeriodicService):
                 hung = self._snapshots.stalled_seconds - stalled
                 work = self._clock.seconds() - began - hung
                 self._wait(max(schedule.retry_seconds(), work))
-                await self._skipped(before, _reason(view, error))
+                await self._skipped(before, reason_of(view, error))
             except DrillSkipped as error:
                 # What was skipped before any work is cheap to try again.
                 worked = self._attempts > attempts
                 self._wait(schedule.retry_seconds(self._attempts if worked else 1))
                 overlaps = isinstance(error, DrillRunning)
                 if not overlaps or self._attempts >= _OVERLAP_ATTEMPTS:
-                    await self._skipped(before, _reason(view, error))
+                    await self._skipped(before, reason_of(view, error))
             except JobFailed as error:
                 self._wait(schedule.retry_seconds(self._attempts))
                 store = "" if self._copy is None else "snapshot.file: "
-                reason = _reason(view, error, store)
+                reason = reason_of(view, error, store)
                 is_unread = isinstance(error.__cause__, StoreError)
                 if is_unread and self._attempts < _FETCH_ATTEMPTS:
                     await self._skipped(before, reason)
@@ -302,7 +298,7 @@ class DrillService(PeriodicService):
                 self._copy_attempts += 1
                 is_skip = isinstance(error, DrillSkipped)
                 store = "snapshot.copy.file: " if is_skip else ""
-                why = _reason(view, error, store)
+                why = reason_of(view, error, store)
                 may_pass = is_skip or isinstance(error.__cause__, StoreError)
                 if may_pass and self._copy_attempts < _FETCH_ATTEMPTS:
                     self._log.warn("A restore drill was skipped: {why}", why=str(why))
@@ -346,7 +342,7 @@ class DrillService(PeriodicService):
         try:
             await drill.check_possible(view.database_bytes, view.etcd_version)
         except NoEtcdToDrill as error:
-            reason = _reason(view, error)
+            reason = reason_of(view, error)
             if self._is_recent_skip(before, reason):
                 raise
             return await self._verify(drill, before, reason)
@@ -505,26 +501,6 @@ class DrillService(PeriodicService):
                 self._unrecorded = False
 
 
-def drill_warnings(record: DrillRecord | None) -> list[StatusWarning]:
-    """
-    The warnings about failed or skipped restore drills.
-
-    Only this node's own drill gives advice. Any other reason was read from etcd.
-    """
-    if record is None:
-        return []
-    warnings = []
-    for drill, headline, why in (
-        ("failed", DRILL_FAILED, record.problem),
-        ("skipped", DRILLS_SKIPPED, record.skipped),
-    ):
-        if why is not None:
-            problem = (why.own or Problem(cited_reason(why))).after(f"{headline}: ")
-            (warning,) = coded(Code.DRILL, problem)
-            warnings.append(evolve(warning, drill=drill, is_quoted=not why.own))
-    return warnings
-
-
 def _time_percent(view: DrillView, result: DrillResult) -> int:
     manifest = result.backup.manifest
     assert manifest is not None
@@ -532,17 +508,3 @@ def _time_percent(view: DrillView, result: DrillResult) -> int:
         view.database_bytes, result.revision - manifest.revision, result.objects
     )
     return ceil(100 * (RESTORE_START_SECONDS + result.seconds) / expected)
-
-
-def _escaped(text: str) -> str:
-    return text.encode("unicode_escape").decode()
-
-
-def _reason(view: DrillView, error: Exception, store: str = "") -> DrillReason:
-    """A drill's error with the node's name, printable and short enough for etcd."""
-    problem = Problem.of(error).after(f"on {view.member}: ", store).converted(_escaped)
-    room = max(0, MAX_QUOTED - len(problem.text) - len("; "))
-    own = Problem(
-        cut(problem.text, MAX_QUOTED), cut(problem.remedy or "", room) or None
-    )
-    return DrillReason(str(own), own)

@@ -17,8 +17,8 @@ from e2d.interfaces import StoreError
 from e2d.model import JobKind
 from e2d.snapshots.reading.drill_marks import read_marks
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
+from e2d.snapshots.restoring.drill.reasons import drill_warnings
 from e2d.snapshots.restoring.drill.room import RESERVE, Room
-from e2d.snapshots.restoring.drill.service import drill_warnings
 from e2d.snapshots.restoring.drill.workspace import Workspace
 from simulation.snapshot_store import MemorySnapshotStore
 from tests.options import slow, thorough
