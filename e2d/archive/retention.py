@@ -37,8 +37,8 @@ The snapshot that each range starts from is kept, despite the retention policy.
 
 _MAX_UPLOAD_TIME = timedelta(days=1)
 
-_LEAP = timedelta(days=31)
-"""A clock is doubted if it has moved on by more between two snapshots."""
+_LEAP = timedelta(days=32)
+"""A longer gap between two snapshots may be a wrong clock. Monthly ones have less."""
 
 _WRONG_DATE_RATIO = 20
 """
