@@ -202,7 +202,7 @@ class EtcdProcesses(Processes):
         if environment is None or not self._link(f"{pid}/exe"):
             raise OSError("no permission; run this command as root")
         pairs = re.findall(
-            r"\0ETCD_([A-Z_]+)=([^\0]+)", f"\0{os.fsdecode(environment)}"
+            r"\0ETCD_([A-Z0-9_]+)=([^\0]+)", f"\0{os.fsdecode(environment)}"
         )
         # Of two variables with one name, Go takes the first.
         given = {name.lower().replace("_", "-"): text for name, text in reversed(pairs)}
@@ -219,9 +219,8 @@ class EtcdProcesses(Processes):
             raise OSError(f"its file {path} is a link in a container")
         if (document := parse(text_of(file.content), ProblemLog(path))) is None:
             raise OSError(f"its file {path} is not valid YAML")
-        return _flags_in_file(document) | {"config-file": path}, os.stat(
-            inside
-        ).st_mtime
+        flags = _flags_in_file(document) | {"config-file": path}
+        return flags, os.stat(inside).st_mtime
 
     def _files_of(self, pid: int) -> set[str]:
         with suppress(OSError):

@@ -43,7 +43,7 @@ peer-transport-security: {allowed-cn: [member]}
 class TakeOverTests(IsolatedTestCase):
     """Each machine has two CAs, ``a`` and ``b``."""
 
-    def start(self, flags, line=None):
+    def start(self, flags, line=None, variables="GOGC=50"):
         """A machine with an etcd."""
         machine = self.boot(line)
         for name in "ab":
@@ -52,7 +52,7 @@ class TakeOverTests(IsolatedTestCase):
             ca.issue("member", until=ca.now + timedelta(days=365))
         machine.path("/srv/etcd.yaml").write_text(FILE)
         machine.sh("touch -d yesterday etcd.yaml")
-        self.pid = machine.start(f"GOGC=50 exec etcd {flags}")
+        self.pid = machine.start(f"{variables} exec etcd {flags}")
         return machine
 
     def assert_refused(self, machine, words, variables="") -> None:
@@ -116,11 +116,38 @@ class TakeOverTests(IsolatedTestCase):
         self.run_without_service(machine, "default.etcd", ROOT)
 
     def test_v2(self) -> None:
-        """The v2 API is only in the way if it has keys."""
+        """What would halt the daemon is refused, even if the v2 API does not show it."""
         machine = self.start("--enable-v2", line_at_hand("3.5"))
         self.assertIn("--enable-v2 is left out", machine.sh(f"{INIT} --out-dir empty"))
-        machine.sh("ETCDCTL_API=2 etcdctl set a b")
-        self.assert_refused(machine, "keys in its v2 API")
+        machine.sh(f"ETCDCTL_API=2 etcdctl set forgotten b; kill {self.pid}")
+        machine.start("flock default.etcd/member/snap/db true; exec etcd")
+        self.assert_refused(machine, "v2 API (such as /forgotten)")
+
+    def test_variable_with_digit(self) -> None:
+        """It is a setting like any other."""
+        machine = self.boot(line_at_hand("3.5"))
+        machine.start("ETCD_V2_DEPRECATION=write-only exec etcd")
+        self.assertIn("--v2-deprecation=write-only", machine.sh(f"{INIT}; cat node/e*"))
+
+    def test_system_cas(self) -> None:
+        """A password does not replace a certificate of the system's CAs."""
+        machine = self.start(
+            f"{CLIENTS} --client-cert-auth {PEERS} {PEER_CA}",
+            variables="SSL_CERT_FILE=a/ca.crt",
+        )
+        root = f"{ROOT} ETCDCTL_CERT=a/member.crt ETCDCTL_KEY=a/member.key"
+        machine.sh(f"{root} etcdctl user add root:sesame; {root} etcdctl auth enable")
+        self.assert_refused(machine, "--trusted-ca-file", root)
+
+    def test_restriction_without_flag(self) -> None:
+        """Only etcd's file can restrict the common names of clients."""
+        machine = self.boot()
+        machine.sh(
+            "echo '{data-dir: data, client-transport-security: {allowed-cn: [app]}}'"
+            " >etcd.yaml; touch -d yesterday etcd.yaml"
+        )
+        machine.start("etcd --config-file etcd.yaml")
+        self.assert_refused(machine, "client-transport-security.allowed-cn")
 
     def test_layouts(self) -> None:
         """Those that the manual lists."""

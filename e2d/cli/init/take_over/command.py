@@ -14,7 +14,6 @@ import click
 from attrs import define, field, frozen
 
 from e2d.agent.client import AgentClient
-from e2d.agent.coverage import v2_problem
 from e2d.archive.sealing import KEY_BYTES
 from e2d.cli.backups.access import store_threads
 from e2d.cli.init import files, instructions, settings, store
@@ -120,12 +119,10 @@ class _Cluster:
     refusals: Sequence[str]
 
 
-async def _ask(reactor: IDaemonReactor, client: AgentClient, _: list[str]) -> _Cluster:
+async def _ask(client: AgentClient, _notes: list[str]) -> _Cluster:
     status = await client.status()
     members = await client.members()
     refusals = [f"etcd reports {error.strip()}" for error in status.errors]
-    if problem := await v2_problem(reactor, client, status.version):
-        refusals.append(f"e2d does not serve the v2 API, and {problem}")
     if any(one.role is not EtcdRole.VOTER or not one.started for one in members):
         refusals.append("a member is a learner, or has never run: promote or remove it")
     if len(members) not in range(1, 10, 2):
@@ -204,7 +201,7 @@ class _Draft:
             member, routes = await read_in(pool, find_routes)
             require_plain(member)
             route, lines, cluster = await first_working(
-                pool, member, routes, login, partial(_ask, reactor)
+                pool, member, routes, login, _ask
             )
             _print(*lines)
             translate = partial(self._translate, member, route, login, cluster)

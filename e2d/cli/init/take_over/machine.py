@@ -28,6 +28,7 @@ from e2d.config.portable import SERVICE_DATA
 from e2d.etcd.bundled import bundled_etcds
 from e2d.etcd.certs.pem_files import CertificateError, read_certificates
 from e2d.etcd.process.command_line import GATEWAY_FLAG
+from e2d.etcd.process.v2_keys import takeover_problem
 from e2d.etcd.process.versions import GOOD_ETCD, parse_version
 from e2d.model import EtcdVersion
 from e2d.model.etcd import line_text, parse_line
@@ -99,6 +100,11 @@ class Machine:
                 f"e2d needs all data in {data}/member, without --wal-dir or links: stop"
                 " etcd, move the files there, and start it"
             )
+        # The daemon's own check, which also finds keys that the v2 API does not show.
+        if problem := takeover_problem(data, list(self._flags.values())):
+            self._result.refusals.append(
+                f"{problem.message}: delete them as `e2d explain E2D-H22` describes"
+            )
         usual = filter(os.path.exists, (SERVICE_DATA, os.path.dirname(SERVICE_DATA)))
         has_own_disk = os.stat(data).st_dev not in {os.stat(p).st_dev for p in usual}
         if has_own_disk and not f"{data}/".startswith(CLOSED_TO_SERVICE):
@@ -154,7 +160,11 @@ class Machine:
         if "config-file" in self._flags and parse_line(running) == (3, 4):
             flags = {GATEWAY_FLAG: "false", **flags}
         for flag, value in flags.items():
-            if "not defined" not in _complaint(binary, f"--{flag}="):
+            if "." in flag:  # such as client-transport-security.allowed-cn
+                self._result.refusals.append(
+                    f"etcd has no flag for {flag} of its file: restart etcd without it"
+                )
+            elif "not defined" not in _complaint(binary, f"--{flag}="):
                 arguments.append(f"--{flag}={self._with_paths(flag, value)}")
             elif etcd_version(binary) == running:
                 self._result.notes.append(f"{flag} is left out: it is no flag of etcd")
@@ -185,7 +195,13 @@ class Machine:
             self._result.refusals.append(
                 "e2d verifies clients and peers with one CA file, and etcd has two"
             )
-        if client_ca and has_auth and not is_on(flags, "client-cert-auth"):
+        has_cert_auth = is_on(flags, "client-cert-auth")
+        if has_cert_auth and not client_ca:
+            self._result.refusals.append(
+                "e2d cannot verify clients with the system's CAs: restart etcd with"
+                " --trusted-ca-file"
+            )
+        if client_ca and has_auth and not has_cert_auth:
             self._result.refusals.append(
                 "with e2d, a client's certificate logs it in as the user that it names:"
                 " restart etcd with --client-cert-auth, and check your clients"
