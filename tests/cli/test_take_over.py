@@ -157,6 +157,14 @@ class FileTests(SynchronousTestCase):
         names = [name.removeprefix("/etc/e2d/") for name in snapshot.key_files]
         self.assertEqual([files.contents[n] for n in names], [b"a" * 64, b"b" * 64])
 
+    def test_passphrase_stays(self):
+        """A file that is added later does not replace a key of the same name."""
+        (self.root / "password").write_text("of the backups")
+        files = NodeFiles()
+        copied = files.copy(str(self.root / "password"))
+        added = files.add("pki/password", b"of etcd")
+        self.assertEqual(files.contents, {copied: b"of the backups", added: b"of etcd"})
+
     def test_access(self):
         """A group that can read a file keeps it."""
         self.root.chmod(0o755)

@@ -287,8 +287,7 @@ def take_over_text(keys: Keys) -> str:
 {_head(KIND, name, "# This file has the addresses of ONE machine.")}
 {as_yaml(document)}
 recovery:
-  # e2d starts paused, and changes no member before `e2d resume`.
-  observe: true
+  observe: true  # e2d starts paused, and changes no member before `e2d resume`.
   # Nodes without data restore the backups, and never create an empty cluster.
   requireSnapshot: true
 """

@@ -116,7 +116,7 @@ class TakeOverTests(IsolatedTestCase):
         self.run_without_service(machine, "default.etcd", ROOT)
 
     def test_v2(self) -> None:
-        """What would halt the daemon is refused, even if the v2 API does not show it."""
+        """What would halt the daemon is refused, even if the v2 API is off."""
         machine = self.start("--enable-v2", line_at_hand("3.5"))
         self.assertIn("--enable-v2 is left out", machine.sh(f"{INIT} --out-dir empty"))
         machine.sh(f"ETCDCTL_API=2 etcdctl set forgotten b; kill {self.pid}")
@@ -176,6 +176,21 @@ class TakeOverTests(IsolatedTestCase):
         self.assertIn("dataDir: /srv/disk/etcd\n", machine.sh("cat node/e2d.yaml"))
         self.assertIn("chmod g+x /srv/disk\n", printed)
         self.assertNotIn(" mv ", printed)
+
+    def test_agents_files(self) -> None:
+        """Its README has a copy, and etcd's password does not replace a passphrase."""
+        machine = self.start("")
+        machine.sh(
+            "e2d init --agent --store /mnt; echo 'ask Ann' >>keep/README; cd keep/node;"
+            " mv pki/backup.key pki/password;"
+            " sed -i 's|keyFiles:.*|passphraseFile: pki/password|' e2d.yaml"
+        )
+        machine.sh("etcdctl user add root:sesame; etcdctl auth enable")
+        machine.sh("ETCDCTL_USER=root:sesame e2d init --take-over")
+        keys = yaml.safe_load(machine.sh("cat keep/node/e2d.yaml"))
+        passphrase = keys["snapshot"]["passphraseFile"]
+        machine.sh(f"cmp keep/agent/pki/password keep/node/{passphrase}")
+        machine.sh("grep -r 'ask Ann' keep")
 
     def test_permit(self) -> None:
         """A store that permits an empty cluster is not taken."""

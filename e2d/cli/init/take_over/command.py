@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import socket
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -17,7 +17,7 @@ from e2d.agent.client import AgentClient
 from e2d.archive.sealing import KEY_BYTES
 from e2d.cli.backups.access import store_threads
 from e2d.cli.init import files, instructions, settings, store
-from e2d.cli.init.etcd_processes import EtcdProcesses, LocalEtcd
+from e2d.cli.init.etcd_processes import EtcdProcesses, LocalEtcd, is_on
 from e2d.cli.init.etcd_routes import InitRefused, Route, find_routes
 from e2d.cli.init.local_etcd import first_working, given_login, read_in
 from e2d.cli.init.service_needs import service_needs
@@ -71,15 +71,13 @@ def write_take_over(
     text, handover = run_with_reactor(draft.complete)
     configuration = handover.configuration
     contents = {f"node/{path}": data for path, data in draft.files.contents.items()}
-    readme = handover.readme()
-    if earlier is not None:
-        needs = list(_carried_needs(configuration))
-    elif found := service_needs(configuration):
-        needs = list(instructions.about_needs(found))
+    needs: list[str] = []
+    if earlier is None and (found := service_needs(configuration)):
+        needs += instructions.about_needs(found)
         contents |= found.files
-    else:
-        needs = []
-    contents["keep/README"] = "\n".join([readme, *needs, ""]).encode()
+    elif not str(configuration.snapshot.file).startswith("file://"):
+        needs.append("Each machine needs the store's variables in /etc/e2d.conf.")
+    contents["keep/README"] = "\n".join([handover.readme(), *needs, ""]).encode()
     files.write(directory, text, contents)
     if directory != out_dir:
         _renew_keep(directory / "keep", out_dir / "keep")
@@ -91,17 +89,14 @@ def write_take_over(
     _print(*handover.steps(node, keep))
 
 
-def _carried_needs(configuration: Configuration) -> Iterator[str]:
-    if not str(configuration.snapshot.file).startswith("file://"):
-        yield "Each machine needs the store's variables in /etc/e2d.conf, as before."
-
-
 def _renew_keep(new: Path, agents: Path) -> None:
-    """Renew an agent's ``keep/``. Its keys, and what the operator has added, stay."""
+    """Renew an agent's ``keep/``. Its ``node/`` and README move to ``agent/`` there."""
     try:
         (agents / "node").rename(agents / "agent")
+        with suppress(FileNotFoundError):
+            (agents / "README").rename(agents / "agent/README")
         for name in ("node", "README"):
-            (new / name).replace(agents / name)
+            (new / name).rename(agents / name)
         new.rmdir()
     except OSError as error:
         raise Failed(f"cannot move {new} into {agents}: {error.strerror}") from None
@@ -165,9 +160,9 @@ class _Draft:
                     " --keys-from with the node/ of the first machine or of an agent"
                 )
             snapshot = store.settings_for(url, directory)
-            snapshot |= {"encryption": True, "keyFiles": files.BACKUP_KEY}
+            key_file = self._add_key(files.BACKUP_KEY)
+            snapshot |= {"encryption": True, "keyFiles": key_file}
             self._backups = {"cluster.name": name or "e2d", "snapshot": snapshot}
-            self._add_key(files.BACKUP_KEY)
             return
         path, given = self._earlier.path, self._earlier.configuration
         if name is not None or url is not None:
@@ -188,8 +183,8 @@ class _Draft:
             }
         self._backups |= self._earlier.carried_over(self.files)
 
-    def _add_key(self, path: str) -> None:
-        self.files.contents[path] = f"{token_hex(KEY_BYTES)}\n".encode()
+    def _add_key(self, path: str) -> str:
+        return self.files.add(path, f"{token_hex(KEY_BYTES)}\n".encode())
 
     async def complete(self, reactor: IDaemonReactor) -> tuple[str, Handover]:
         """Add etcd's settings, check everything, and return the text of the file."""
@@ -230,7 +225,7 @@ class _Draft:
         others = flags.add_owned_flags(result, member.flags)
         machine.add_extra_args(others, binary, cluster.version)
         if route.tls and "trusted-ca-file" not in member.flags:
-            self._add_password_clients(login, version, has_auth=cluster.has_auth)
+            self._add_password_clients(member, login, version, cluster)
         self._add_login(login)
         self._add_gossip_key(cluster)
         text = settings.take_over_text(result.keys | self._backups)
@@ -261,11 +256,20 @@ class _Draft:
         )
 
     def _add_password_clients(
-        self, login: Login | None, version: EtcdVersion, *, has_auth: bool
+        self,
+        member: LocalEtcd,
+        login: Login | None,
+        version: EtcdVersion,
+        cluster: _Cluster,
     ) -> None:
         """Keep serving clients that have no certificate, if they need a password."""
-        if not (has_auth and login):
+        if is_on(member.flags, "client-cert-auth"):
             refusal: str | None = (
+                "e2d cannot verify clients with the system's CAs: restart etcd with"
+                " --trusted-ca-file"
+            )
+        elif not (cluster.has_auth and login):
+            refusal = (
                 "with TLS, e2d needs a certificate or a password from each client:"
                 " enable authentication, or restart etcd with --trusted-ca-file"
             )
@@ -283,10 +287,10 @@ class _Draft:
             password = usable_passwords(login)[0]
         except EtcdError as error:
             raise Failed(str(error)) from None
-        self.files.contents[files.PASSWORD] = os.fsencode(f"{password}\n")
+        path = self.files.add(files.PASSWORD, os.fsencode(f"{password}\n"))
         keys = self.result.keys
         file = "rootPasswordFile" if "etcd.auth.enable" in keys else "passwordFile"
-        keys |= {"etcd.auth.user": login.user, f"etcd.auth.{file}": files.PASSWORD}
+        keys |= {"etcd.auth.user": login.user, f"etcd.auth.{file}": path}
 
     def _add_gossip_key(self, cluster: _Cluster) -> None:
         peers = self.result.keys.get("discovery.initialPeers")
@@ -298,8 +302,7 @@ class _Draft:
                 )
         if not (self._is_first and peers):
             return
-        self._add_key(_GOSSIP_KEY)
-        self.result.keys["gossip.keysFile"] = _GOSSIP_KEY
+        self.result.keys["gossip.keysFile"] = self._add_key(_GOSSIP_KEY)
         for address in flags.gossip_addresses(cluster.members).values():
             if _is_open(address):
                 self.result.refusals.append(

@@ -38,8 +38,11 @@ class NodeFiles:
         file = read_pem(path)
         if file.content is None:
             raise Failed(f"{path} {file.problem}")
-        name = f"pki/{os.path.basename(path)}"
-        while self.contents.setdefault(name, file.content) != file.content:
+        return self.add(f"pki/{os.path.basename(path)}", file.content)
+
+    def add(self, name: str, content: bytes) -> str:
+        """Add a file, and return its path: ``name``, unless another file has that."""
+        while self.contents.setdefault(name, content) != content:
             name += ".other"
         return name
 

@@ -97,7 +97,8 @@ def add_owned_flags(result: Translation, flags: Mapping[str, str]) -> dict[str, 
         for flag, value in flags.items()
         if flag not in _TRANSLATED and not flag.startswith(_ONLY_FOR_FIRST_START)
     }
-    for flag in sorted(others.keys() & OWNED_FLAGS.keys()):
+    # A name with a dot is from a section of etcd's file, and has no flag.
+    for flag in sorted(name for name in others if name in OWNED_FLAGS or "." in name):
         _leave_out(result, flag, others.pop(flag))
     return others
 
@@ -109,9 +110,8 @@ def _leave_out(result: Translation, flag: str, value: str) -> None:
     if flag in _HARMLESS:
         result.notes.append(f"--{flag} is left out: {_HARMLESS[flag]}")
     else:
-        result.refusals.append(
-            f"e2d cannot pass on --{flag}={value}: restart etcd without it"
-        )
+        setting = flag if "." in flag else f"--{flag}={value}"
+        result.refusals.append(f"e2d cannot pass on {setting}: restart etcd without it")
 
 
 def _add_compaction(result: Translation, flags: Mapping[str, str]) -> None:

@@ -160,11 +160,7 @@ class Machine:
         if "config-file" in self._flags and parse_line(running) == (3, 4):
             flags = {GATEWAY_FLAG: "false", **flags}
         for flag, value in flags.items():
-            if "." in flag:  # such as client-transport-security.allowed-cn
-                self._result.refusals.append(
-                    f"etcd has no flag for {flag} of its file: restart etcd without it"
-                )
-            elif "not defined" not in _complaint(binary, f"--{flag}="):
+            if "not defined" not in _complaint(binary, f"--{flag}="):
                 arguments.append(f"--{flag}={self._with_paths(flag, value)}")
             elif etcd_version(binary) == running:
                 self._result.notes.append(f"{flag} is left out: it is no flag of etcd")
@@ -195,13 +191,7 @@ class Machine:
             self._result.refusals.append(
                 "e2d verifies clients and peers with one CA file, and etcd has two"
             )
-        has_cert_auth = is_on(flags, "client-cert-auth")
-        if has_cert_auth and not client_ca:
-            self._result.refusals.append(
-                "e2d cannot verify clients with the system's CAs: restart etcd with"
-                " --trusted-ca-file"
-            )
-        if client_ca and has_auth and not has_cert_auth:
+        if client_ca and has_auth and not is_on(flags, "client-cert-auth"):
             self._result.refusals.append(
                 "with e2d, a client's certificate logs it in as the user that it names:"
                 " restart etcd with --client-cert-auth, and check your clients"

@@ -20,6 +20,10 @@ _FILE = f"{SERVICE_DIRECTORY}/e2d.yaml"
 _COPY = "cp -r --backup=numbered"
 _OWN_KEYS = pasted("chown -R", "e2d:", f"{SERVICE_DIRECTORY}/pki")
 _DRILL = pasted("e2d snapshot verify -c node/e2d.yaml --drill")
+_OF_AGENT = """\
+If agent/ is here, it is from before the takeover. Its README says what the store
+needs and what the backups lack, but its steps no longer apply.
+"""
 _START = pasted("systemctl enable --now --no-block e2d")
 
 
@@ -62,8 +66,8 @@ class Handover:
             yield [f"{text} The backups are useless without its key."]
             return
         yield [
-            f"{text} If the agent's keep/ is there already, replace its README, which"
-            " will be wrong, and its node/."
+            f"{text} If the agent's keep/ is there already, move it into this one as"
+            " agent/. The steps in its README will be wrong, but keep its files."
         ]
         yield [
             "On EVERY machine with an agent, stop it, and install the package e2d in"
@@ -122,7 +126,8 @@ class Handover:
         if self.is_first and self.configuration.gossip_ring.enabled:
             yield [
                 f"On one further machine after the other, copy this {node}/ to"
-                " first/, run this, and follow its steps. Then delete unused copies.",
+                " first/, run this, and follow its steps. Without --keys-from, it"
+                " would make other keys. Then delete unused copies.",
                 pasted("e2d init --take-over --keys-from first"),
             ]
         yield [
@@ -164,7 +169,7 @@ Keep this directory secret, and away from the machines and the store.
 e2d runs this cluster's etcd. node/ is what one machine has in {SERVICE_DIRECTORY},
 with the key of the backups. The others differ in addresses and certificates.
 If you change the configuration or a key there, bring this copy up to date.
-{needed}
+{_OF_AGENT if self.had_agent else ""}{needed}
 To test the backups:
 {_DRILL}
 
