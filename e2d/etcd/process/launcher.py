@@ -21,6 +21,7 @@ from twisted.logger import Logger
 
 from e2d.advice import Advice, Command
 from e2d.etcd.data.database import DataFormat, read_data_format
+from e2d.etcd.data.line import recorded_line
 from e2d.etcd.data.record_store import RecordStore
 from e2d.etcd.process.binary import Binary, BinaryFinder, LaunchFailed
 from e2d.etcd.process.child import Child, OnExit, adopt, setsid_command, spawn
@@ -97,8 +98,8 @@ def log_path(data_dir: str) -> str:
 
 
 def _check_takeover(data_dir: str, command: Sequence[str]) -> None:
-    """Check data on which e2d never started etcd, since it has no log. Blocks."""
-    is_new = not os.path.exists(log_path(data_dir))
+    """Check data that has no sign of an etcd that e2d started on it. Blocks."""
+    is_new = not (os.path.exists(log_path(data_dir)) or recorded_line(data_dir))
     if is_new and (problem := takeover_problem(data_dir, command)):
         raise LaunchFailed(problem)
 

@@ -3,6 +3,7 @@
 import subprocess
 from http.client import HTTPConnection
 
+from e2d.etcd.data.line import record_line
 from e2d.etcd.process.v2_keys import takeover_problem
 from tests.harness.etcd.bare import BareEtcd, binary
 from tests.harness.etcd.lines import line_at_hand
@@ -77,6 +78,19 @@ class TakeoverTests(V2Case):
         self.plain.kill()
         self.node.serve()
         self.assertEqual(self.node.etcdctl("get", "a").out.split(), ["a", "b"])
+
+    @long
+    def test_taken_over_before(self):
+        """A member that e2d has run starts even if somebody has deleted etcd's log."""
+        self.prepare("3.5")
+        self.v2("PUT", "forgotten?value=a")
+        self.plain.kill()
+        record_line(str(self.node.data), (3, 5))
+        self.node.start()
+        status = self.node.wait_status(
+            "a decision", lambda s: s["ready"] or s["plan"]["code"] == "E2D-H22"
+        )
+        self.assertTrue(status["ready"])
 
 
 class ReplayTests(V2Case):
