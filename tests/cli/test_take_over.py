@@ -111,11 +111,15 @@ class FlagTests(SynchronousTestCase):
             ("--listen-client-urls http://10.0.0.1:1,http://10.0.1.1:1", "10.0.1.1"),
             ("--listen-client-urls http://0.0.0.0:1,http://127.0.0.1:2", ":2 in"),
             ("--advertise-client-urls http://a:1,http://b:1", "b:1"),
-            ("--strict-reconfig-check=false", "strict"),
             ("--force-new-cluster", "force"),
         ):
             (refusal,) = translated(words).refusals
             self.assertIn(reason, refusal)
+
+    def test_stricter(self):
+        """etcd's example file turns this check off, which needs no restart."""
+        result = translated("--strict-reconfig-check=false")
+        self.assertEqual((result.refusals, len(result.notes)), ([], 1))
 
     def test_none_is_dropped(self):
         """Any other flag that e2d manages is mentioned, unless the data has it."""

@@ -54,6 +54,7 @@ _AS_IN_E2D = {
 _OWN_LOG = "e2d keeps etcd's log in e2d/etcd.log, in the data directory"
 _HARMLESS = {
     "enable-v2": "e2d does not serve the v2 API, which has no keys here",
+    "strict-reconfig-check": "etcd will refuse changes of members that cost quorum",
     **dict.fromkeys(("logger", "log-outputs", "log-format", "debug"), _OWN_LOG),
     **dict.fromkeys(("enable-log-rotation", "log-rotation-config-json"), _OWN_LOG),
     "log-package-levels": _OWN_LOG,

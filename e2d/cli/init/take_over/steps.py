@@ -133,7 +133,7 @@ class Handover:
         yield [
             "When `e2d status --full` shows ALL members as well, end the pause on each"
             " machine. e2d then replaces and defragments members: remove your own"
-            " jobs for that.",
+            " jobs for that. Delete before-e2d.db, which is not encrypted.",
             pasted("e2d resume"),
             pasted("sed -i '/observe: true/d'", _FILE),
         ]
