@@ -117,7 +117,7 @@ class FlagTests(SynchronousTestCase):
             self.assertIn(reason, refusal)
 
     def test_stricter(self):
-        """etcd's example file turns this check off, which needs no restart."""
+        """The example file of etcd turns this check off, which needs no restart."""
         result = translated("--strict-reconfig-check=false")
         self.assertEqual((result.refusals, len(result.notes)), ([], 1))
 

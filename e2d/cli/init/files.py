@@ -74,6 +74,11 @@ def cluster_secrets(*, passwords: bool = False) -> dict[str, bytes]:
     return contents | {"keep/README": readme.encode()}
 
 
+def random_key() -> bytes:
+    """The content of a new key file, for backups or for gossip."""
+    return f"{token_hex(KEY_BYTES)}\n".encode()
+
+
 def agent_secrets(settings: dict[str, Any], readme: str) -> dict[str, bytes]:
     """
     Generate a backup agent's key, and return the files' contents by path.
@@ -81,7 +86,7 @@ def agent_secrets(settings: dict[str, Any], readme: str) -> dict[str, bytes]:
     A password for etcd is moved from the settings into a file.
     """
     contents = {
-        f"node/{BACKUP_KEY}": f"{token_hex(KEY_BYTES)}\n".encode(),
+        f"node/{BACKUP_KEY}": random_key(),
         "keep/README": readme.encode(),
     }
     if auth := settings.get("etcd", {}).get("auth"):

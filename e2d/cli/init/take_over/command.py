@@ -8,13 +8,11 @@ from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from secrets import token_hex
 
 import click
 from attrs import define, field, frozen
 
 from e2d.agent.client import AgentClient
-from e2d.archive.sealing import KEY_BYTES
 from e2d.cli.backups.access import store_threads
 from e2d.cli.init import files, instructions, settings, store
 from e2d.cli.init.etcd_processes import EtcdProcesses, LocalEtcd, is_on
@@ -160,7 +158,7 @@ class _Draft:
                     " --keys-from with the node/ of the first machine or of an agent"
                 )
             snapshot = store.settings_for(url, directory)
-            key_file = self._add_key(files.BACKUP_KEY)
+            key_file = self.files.add(files.BACKUP_KEY, files.random_key())
             snapshot |= {"encryption": True, "keyFiles": key_file}
             self._backups = {"cluster.name": name or "e2d", "snapshot": snapshot}
             return
@@ -182,9 +180,6 @@ class _Draft:
                 if key.startswith(("api.", "hooks"))
             }
         self._backups |= self._earlier.carried_over(self.files)
-
-    def _add_key(self, path: str) -> str:
-        return self.files.add(path, f"{token_hex(KEY_BYTES)}\n".encode())
 
     async def complete(self, reactor: IDaemonReactor) -> tuple[str, Handover]:
         """Add etcd's settings, check everything, and return the text of the file."""
@@ -302,7 +297,8 @@ class _Draft:
                 )
         if not (self._is_first and peers):
             return
-        self.result.keys["gossip.keysFile"] = self._add_key(_GOSSIP_KEY)
+        key_file = self.files.add(_GOSSIP_KEY, files.random_key())
+        self.result.keys["gossip.keysFile"] = key_file
         for address in flags.gossip_addresses(cluster.members).values():
             if _is_open(address):
                 self.result.refusals.append(
