@@ -17,7 +17,7 @@ from e2d.cli.keys.options import command_for
 from e2d.cli.keys.undo_output import print_source
 from e2d.cli.terminal import Failed, WrongUsage, print_next
 from e2d.undo.comparison import Comparison, Kind, PastStates
-from e2d.undo.kubernetes.keys import Kubernetes
+from e2d.undo.kubernetes.keys import ROOTS, Kubernetes
 from e2d.undo.narrowing import narrowest
 from e2d.undo.past import Past
 
@@ -54,8 +54,8 @@ class Diff:
         found = print_diff(comparison, past, to, values=self.values, sum_below=below)
         if deleted := found[Kind.DELETED].bounds:
             self._offer_restore(narrowest(keys, deleted), past, to)
-        elif sums_up and (changed := found[Kind.CHANGED].bounds):
-            self._offer_overwrite(narrowest(keys, changed), past, to)
+        elif sums_up and not to and (changed := found[Kind.CHANGED].bounds):
+            self._offer_overwrite(narrowest(keys, changed), past, comparison)
 
     async def _between(
         self, session: Session, keys: Selection, to: int | datetime
@@ -84,24 +84,32 @@ class Diff:
     def _offer_restore(self, keys: Selection, past: Past, to: Past | None) -> None:
         wanted = self._exactly(past) if to else Wanted(self.wanted, self.generation)
         words = wanted.arguments
-        purpose = "put the deleted keys back"
-        if to is not None and to.generation != past.generation:
-            purpose = "put back all keys deleted since, up to now"
-        elif until := (to.revision if to else self.until):
+        if to is not None and to.generation != past.generation:  # too far for --until
+            self._offer("see which of them are missing now", keys, "diff", *words)
+            return
+        if until := (to.revision if to else self.until):
             words += ["--until", str(until)]
-        self._offer(purpose, keys, words)
+        purpose = "put the deleted keys back, after a preview"
+        self._offer(purpose, keys, "restore", *words)
 
-    def _offer_overwrite(self, keys: Selection, past: Past, to: Past | None) -> None:
-        """Offer to undo changes, unless that would undo more than was listed."""
-        if not (to or self.until or isinstance(keys, Kubernetes)):
+    def _offer_overwrite(self, keys: Selection, past: Past, found: Comparison) -> None:
+        """
+        Offer to undo changes, if that deletes no key and rolls no Kubernetes back.
+
+        Without a delete, a long diff may well be the ordinary work of clients.
+        """
+        is_kubernetes = isinstance(keys, Kubernetes) or any(
+            keys.has(root) or keys.key.startswith(root) for root in ROOTS
+        )
+        added = (new.key for new in found.differences(Kind.ADDED))
+        if not (self.until or is_kubernetes or any(map(keys.has, added))):
             words = [*self._exactly(past).arguments, "--overwrite"]
-            self._offer("undo the changes and delete the added keys", keys, words)
+            self._offer("undo the changes, after a preview", keys, "restore", *words)
 
     def _exactly(self, past: Past) -> Wanted:
         """A past state by its revision, which may repeat after a restore."""
         was_restored = past.generation > 1 or not past.is_own
         return Wanted(past.revision, past.generation if was_restored else None)
 
-    def _offer(self, purpose: str, keys: Selection, words: list[str]) -> None:
-        command = command_for(keys, self.path, self.opening, "restore", *words)
-        print_next(f"{purpose}, after a preview", command)
+    def _offer(self, purpose: str, keys: Selection, *words: str) -> None:
+        print_next(purpose, command_for(keys, self.path, self.opening, *words))

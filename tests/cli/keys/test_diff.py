@@ -162,8 +162,22 @@ class SummaryTests(DiffCase):
     def test_overwritten(self) -> None:
         """Without a delete, the undo is a restore that overwrites."""
         good = self.put(*ORDERS)
-        self.put(*ORDERS, value=b"wrong")
+        self.put(*ORDERS, b"/elsewhere", value=b"wrong")
         self.assertEqual(
             self.diff(good, is_terminal=True)[1],
             f"e2d keys restore --prefix /orders/ --revision {good} --overwrite",
         )
+
+    def test_added_keys_are_spared(self) -> None:
+        """No restore is suggested that would delete them along with the changes."""
+        good = self.put(b"/orders/count", b"/orders/total")
+        self.put(*ORDERS, b"/orders/count", b"/orders/total", value=b"new")
+        self.assertNotIn("--overwrite", self.diff(good, is_terminal=True)[1])
+
+    def test_no_rollback(self) -> None:
+        """Nor one that overwrites all keys, or the objects of Kubernetes."""
+        leases = [b"/registry/leases" + key for key in ORDERS]
+        for keys in ([*ORDERS, b"/clock"], leases):
+            good = self.put(*keys)
+            self.put(*keys, value=b"new")
+            self.assertNotIn("--overwrite", self.diff(good, is_terminal=True)[1])

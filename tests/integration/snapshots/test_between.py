@@ -150,6 +150,9 @@ class BetweenTests(UndoCase):
             )
             diff = self.keys("diff", PREFIX, f"--revision={undone}", f"--to={last}")
             self.assertIn("1 deleted, 1 changed, 0 added", diff.out)
+        # No restore can end at --to, so what it would put back is shown first.
+        self.assertNotIn("keys restore", diff.err)
+        diff = self.keys(*self.advised(diff.err, "diff"))
         self.keys(*self.advised(diff.err, "restore"), "--yes")
         self.assertEqual(self.content(b"/k/"), {b"/k/a": b"last", b"/k/b": b"lost"})
 
