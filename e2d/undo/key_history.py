@@ -388,36 +388,49 @@ def bulk_of(history: KeyHistory, delete: HistoryEntry) -> Bounds:
     return bounds
 
 
-def burst_of(
-    entries: Iterable[HistoryEntry], delete: HistoryEntry
-) -> tuple[int, Bounds]:
+class Burst(NamedTuple):
     """
-    Find the burst of closely spaced deletes to which ``delete`` belongs.
+    A series of closely spaced deletes, whatever is put in between.
 
-    A write that marks a Kubernetes object for deletion counts as a delete. Other puts
-    in between are ignored.
+    A write that marks a Kubernetes object for deletion counts as a delete.
 
-    :return: its first revision, and the bounds of its keys.
+    :param began: the first revision.
+    :param bounds: of its keys.
     """
-    began = delete.began
-    bounds: Bounds = ()
-    last: HistoryEntry | None = None
+
+    began: int
+    last: HistoryEntry
+    deletes: int
+    bounds: Bounds
+
+
+def bursts_in(entries: Iterable[HistoryEntry]) -> Iterator[Burst]:
+    """Yield the bursts of a history, given an entry for each revision."""
+    burst: Burst | None = None
     puts = 0
     for entry in entries:
-        if entry.deletes or entry.marked_at:
-            goes_on = last and _is_near(
-                last, evolve(entry, revision=entry.revision - puts)
-            )
-            if entry.revision <= delete.revision:
-                began = min(began, entry.began) if goes_on else entry.began
-            elif not goes_on:
-                break
-            bounds = bounds_of(*bounds, *entry.bounds) if goes_on else entry.bounds
-            last = entry
-            puts = 0
-        elif entry.is_exact or puts < _RUN_REVISIONS:
-            puts += 1
-    return began, bounds
+        if not (entry.deletes or entry.marked_at):
+            puts += entry.is_exact or puts < _RUN_REVISIONS
+            continue
+        if burst and _is_near(
+            burst.last, evolve(entry, revision=entry.revision - puts)
+        ):
+            began = min(burst.began, entry.began)
+            bounds = bounds_of(*burst.bounds, *entry.bounds)
+            burst = Burst(began, entry, burst.deletes + entry.deletes, bounds)
+        else:
+            if burst:
+                yield burst
+            burst = Burst(entry.began, entry, entry.deletes, entry.bounds)
+        puts = 0
+    if burst:
+        yield burst
+
+
+def burst_of(entries: Iterable[HistoryEntry], delete: HistoryEntry) -> Burst:
+    """Find the burst to which one of the entries belongs."""
+    bursts = bursts_in(entries)
+    return next(burst for burst in bursts if burst.last.revision >= delete.revision)
 
 
 def _continues(last: HistoryEntry, entry: HistoryEntry) -> bool:

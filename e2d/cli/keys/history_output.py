@@ -6,7 +6,7 @@ import heapq
 import json
 import sys
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import datetime
 from itertools import batched, chain, islice
 from typing import Any
@@ -14,9 +14,9 @@ from typing import Any
 import click
 from attrs import frozen
 
-from e2d.archive.rows import Selection
 from e2d.cli.backups.options import local_time
 from e2d.cli.key_access import word
+from e2d.cli.keys.suggestions import LARGE_DELETE_KEYS, DiffCommand, Suggestions
 from e2d.cli.keys.undo_output import (
     SHOWN,
     Addition,
@@ -30,16 +30,14 @@ from e2d.cli.text import Line, Tone
 from e2d.etcd.scratch.tools import ADDED_REVISIONS
 from e2d.status.text import printable
 from e2d.undo.history_reading import HistoryReader
-from e2d.undo.key_history import HistoryEntry, Revisions, bulk_of, burst_of
+from e2d.undo.key_history import (
+    HistoryEntry,
+    Revisions,
+)
 from e2d.undo.key_writes import KeyWrite, KeyWrites
-from e2d.undo.kubernetes.keys import ROOTS
-from e2d.undo.narrowing import narrowest
 
 LARGEST_DELETES_SHOWN = 5
 """How many of the largest deletes the history shows, however old they are."""
-
-LARGE_DELETE_KEYS = 10
-"""The number of keys from which a delete is highlighted in the history."""
 
 _VALUES_SHOWN = 20
 """How many keys of one change are shown with their values, on a terminal."""
@@ -47,19 +45,22 @@ _VALUES_SHOWN = 20
 _LINES_AT_ONCE = 16
 """How many lines are held in memory. Each may have a value of several megabytes."""
 
-type DiffCommand = Callable[[Selection, int, int | None], str]
-"""Returns the ``e2d keys diff`` command for keys, a revision and a generation."""
-
 
 @frozen(kw_only=True)
 class ShownChanges:
     """The part of a key history that is shown: the last changes and largest deletes."""
 
     reader: HistoryReader
+    since: datetime | None
     last: Sequence[HistoryEntry]
     count: int
     deletes: Sequence[HistoryEntry]
     last_mark: HistoryEntry | None
+
+    @property
+    def largest(self) -> Sequence[HistoryEntry]:
+        """The largest deletes, or else the last mark for deletion."""
+        return self.deletes or ([self.last_mark] if self.last_mark else [])
 
     @property
     def spans(self) -> list[Revisions]:
@@ -96,7 +97,8 @@ def print_history(
         if reader in reports:
             yield from (Line(printable(line)) for line in reports[reader].lines)
         else:
-            yield from chain(_change_lines(found), _advice(found, diff))
+            yield from _change_lines(found)
+            yield from Suggestions(reader, diff).lines(found.largest, found.since)
 
     own, *others = shown
     others = [other for other in others if other.count]
@@ -173,8 +175,9 @@ def select_changes(
     count = 0
     mark = None
     largest: list[tuple[int, int, HistoryEntry]] = []
+    since = None if reader.clock_step else since
     for entry in reader.history.entries(reader.span.after, reader.until):
-        if reader.clock_step or not entry.precedes(since):
+        if not entry.precedes(since):
             count += 1
             last.append(entry)
             if entry.marks:
@@ -187,7 +190,12 @@ def select_changes(
                     heapq.heappushpop(largest, ranked)
     deletes = [entry for _, _, entry in sorted(largest, reverse=True)]
     return ShownChanges(
-        reader=reader, last=last, count=count, deletes=deletes, last_mark=mark
+        reader=reader,
+        since=since,
+        last=last,
+        count=count,
+        deletes=deletes,
+        last_mark=mark,
     )
 
 
@@ -212,41 +220,6 @@ def _change_lines(found: ShownChanges) -> Iterator[Line]:
     if left_out := found.count - len(shown):
         changes = "change is" if left_out == 1 else "changes are"
         yield Line(f"{left_out:,} earlier {changes} not shown: see --limit.")
-
-
-def _advice(found: ShownChanges, diff: DiffCommand) -> Iterator[Line]:
-    reader = found.reader
-    top = found.deletes[0] if found.deletes else found.last_mark
-    if top is None:
-        return
-    subject = (
-        f"largest delete ({counted_keys(top.deletes)})"
-        if top.deletes
-        else "last deletion"
-    )
-    if top.key.startswith(ROOTS):
-        yield Line(
-            "For objects of Kubernetes, run this with only --kubernetes: it shows"
-            " what was deleted together, and how to undo it.",
-            Tone.CAUTION,
-        )
-    message = f"The {subject} begins at revision {top.revision}"
-    if top.began < top.revision:
-        message += f", after a mark for deletion at {top.began}"
-    yield Line(f"{message}. To see what is gone, run")
-    history = reader.history
-    keys = narrowest(history.selection, bulk_of(history, top))
-    yield Line(f"  {diff(keys, top.began - 1, reader.generation_at(top.began - 1))}")
-    began, bounds = burst_of(history.revisions(reader.span.after, reader.until), top)
-    wider = narrowest(history.selection, bounds)
-    if began < top.began or wider != keys:
-        others = (
-            f"Other deletes lead up to it, from revision {began} on"
-            if began < top.began
-            else "Other keys were deleted with it or right after it"
-        )
-        yield Line(f"{others}. If they are part of the mistake, also run", Tone.CAUTION)
-        yield Line(f"  {diff(wider, began - 1, reader.generation_at(began - 1))}")
 
 
 def _source_lines(

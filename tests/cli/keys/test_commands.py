@@ -178,6 +178,25 @@ class HistoryTests(SynchronousTestCase):
         )
         self.assertEqual(self.suggested(*orders, delete(500, lock)), ["4 /a/orders/"])
 
+    def test_slow_delete(self) -> None:
+        """Puts cut it into pieces, and a routine delete is larger than each of them."""
+        changes = [delete(2, b"/a/jobs/%d" % number) for number in range(5)]
+        for step in range(200, 600, 4):
+            changes += [
+                delete(step + n, b"/a/orders/%d" % (step + n)) for n in range(3)
+            ]
+            changes.append(put(step + 3, b"/a/clock"))
+        self.assertEqual(self.suggested(*changes), ["199 /a/orders/"])
+        text = self.shown(history_of(*changes, marks={1: 0, 999: 1}))
+        self.assertIn("series of deletes (300 keys) begins at revision 200", text)
+
+    def test_large_delete_beside_routine(self) -> None:
+        """A queue that deletes more keys in all comes second."""
+        changes = [delete(2, b"/a/orders/%d" % number) for number in range(10)]
+        for step in range(200, 600, 2):
+            changes += [delete(step, b"/a/jobs/%d" % step), put(step + 1, b"/a/clock")]
+        self.assertEqual(self.suggested(*changes), ["1 /a/orders/", "199 /a/jobs/"])
+
     def test_every_key(self) -> None:
         """The JSON has all keys of a transaction, and of a loop of deletes."""
         changes = put(2, b"/a2"), put(2, b"/a1", version=2), delete(2, b"/a3")
