@@ -8,7 +8,7 @@ has the history since its last compaction, and is fetched only to fill gaps.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from datetime import datetime
 from functools import partial
@@ -24,19 +24,17 @@ from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.archive.history import mark_of
 from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.archive.refusals import Incomplete, LogBroken, NotRestorable
-from e2d.archive.rows import Selection, split_row
+from e2d.archive.rows import Selection
 from e2d.archive.segments import Mark, Segment
 from e2d.etcd.compaction import oldest_revision
 from e2d.interfaces import EtcdRefused, ObjectMissing, StoreError
 from e2d.model import Revision
-from e2d.model.changes import MAX_BACKLOG, Change
+from e2d.model.changes import MAX_BACKLOG
 from e2d.snapshots.reading.backup_store import BackupStore
 from e2d.snapshots.reading.change_log import LogReader
-from e2d.support.services import for_each
-from e2d.undo.comparison import Comparison
 from e2d.undo.key_history import ALL_REVISIONS, KeyHistory, Moment, Revisions
 from e2d.undo.kubernetes.object_history import MAX_DELETES, ObjectHistory
-from e2d.undo.past import StoredPast
+from e2d.undo.kubernetes.older_values import older_from_backups, older_from_cluster
 from e2d.undo.sources import Backups, ServingCluster
 from e2d.undo.temporary_files import UndoError
 
@@ -63,30 +61,6 @@ snapshots before etcd is asked.
 
 That spares etcd, which would have to read all changes after the missing revisions.
 """
-
-_MAX_FETCHES = 3
-"""
-The maximum number of backups that are downloaded to learn what Kubernetes objects were
-before they changed.
-
-One is enough if the recorded changes have no gaps.
-"""
-
-READS_AT_ONCE = 4
-"""The number of concurrent reads of single keys; etcd has other clients too."""
-
-
-class _StoredRows(Comparison):
-    """
-    Collects the past state of etcd keys from a backup. It keeps each whole encoded
-    ``KeyValue`` instead of only the value, so that the create revision is known.
-    """
-
-    def add_changes(self, changes: Iterable[Change]) -> None:
-        self.add_past(
-            (split_row(row)[0], 0, revision, None if is_delete else row)
-            for revision, is_delete, row in changes
-        )
 
 
 @define(eq=False, kw_only=True)
@@ -186,10 +160,7 @@ class HistoryReader:
             self.span = Revisions(after, max(after, min(self.span.last, last)))
 
     async def _complete(self, history: ObjectHistory) -> None:
-        """
-        Read the changed Kubernetes objects' earlier values, since the record of a
-        delete has no value.
-        """
+        """Read what the changed Kubernetes objects were before."""
         if (cut := history.cut()) > self.span.after:
             self.span = Revisions(cut, self.span.last)
             self.problems.append(
@@ -197,65 +168,12 @@ class HistoryReader:
                 f" {cut}: with --exclude, leave out busy keys such as"
                 f" {history.whole.key.decode(errors='replace')}pods/"
             )
+        after = self.span.after
         if self.cluster is not None:
-            await self._older_from_cluster(self.cluster, history)
-        await self._older_from_backups(history)
-
-    async def _older_from_backups(self, history: ObjectHistory) -> None:
-        """
-        Read from the backups those earlier values of changed Kubernetes objects that
-        are still unknown.
-        """
-        stored = _StoredRows()
-        past = StoredPast(selection=history.whole, comparison=stored)
-        fetches = 0
-        unknown = 0
-        for revision, key in history.older(self.span.after):
-            is_missing = stored.past_value(key) is None
-            if is_missing and self.backups and fetches < _MAX_FETCHES:
-                fetches += 1
-                try:
-                    await past.read(
-                        self.backups, revision, self.generation_at(revision)
-                    )
-                except NotRestorable:  # counted below; its advice is for a restore
-                    stored.forget()
-                except (ArchiveError, StoreError, UndoError) as error:
-                    stored.forget()
-                    if not isinstance(error, ArchiveError):
-                        fetches = _MAX_FETCHES  # other backups would fail too
-                    self.problems.append(str(error))
-            row = stored.past_value(key)
-            if row is None:
-                unknown += 1
-            history.add_older(key, row)
-        if unknown:
-            self.problems.append(
-                f"the earlier state of {unknown:,} of the objects was not read, so an"
-                " incident may be routine, or may have begun earlier"
-            )
-
-    async def _older_from_cluster(
-        self, cluster: ServingCluster, history: ObjectHistory
-    ) -> None:
-        """
-        Read from etcd the earlier values of the changed Kubernetes objects, and add
-        them to ``history``. Compacted values are skipped.
-        """
-        older = [
-            (at, key) for at, key in history.older(self.span.after) if at >= self.oldest
-        ]
-
-        async def read(place: int) -> None:
-            revision, key = older[place]
-            show(place + 1)
-            with suppress(EtcdRefused):  # it has been compacted meanwhile
-                page = await cluster.client.page(key, b"", 1, Revision(revision))
-                for item in page.items:
-                    history.add_write(key, item.value, item.create_revision)
-
-        with cluster.progress("reading earlier values", len(older)) as show:
-            await for_each(range(len(older)), read, READS_AT_ONCE)
+            await older_from_cluster(history, after, self.cluster, self.oldest)
+        self.problems += await older_from_backups(
+            history, after, self.backups, self.generation_at
+        )
 
     @property
     def end(self) -> Moment:

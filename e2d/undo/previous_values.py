@@ -20,11 +20,12 @@ from e2d.interfaces import EtcdRefused, StoreError
 from e2d.rpc.errors import is_compacted
 from e2d.support.services import for_each
 from e2d.undo.comparison import PastStates
-from e2d.undo.history_reading import READS_AT_ONCE, HistoryReader
+from e2d.undo.history_reading import HistoryReader
 from e2d.undo.key_history import Revisions
 from e2d.undo.key_writes import KeyWrites
 from e2d.undo.narrowing import narrowest
 from e2d.undo.past import StoredPast
+from e2d.undo.sources import READS_AT_ONCE
 from e2d.undo.temporary_files import UndoError
 
 _MAX_SINGLE_READS = 1_000

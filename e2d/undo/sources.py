@@ -50,6 +50,9 @@ Each value may have a megabyte, and etcd and gRPC 1.51 hold a whole response in 
 even if it is refused.
 """
 
+READS_AT_ONCE = 4
+"""The number of concurrent reads of single keys; etcd has other clients too."""
+
 _BYTES_AT_ONCE = 1024 * 1024
 _MANY_NEW_KEYS_FACTOR = 2
 _KEY = attrgetter("key")
