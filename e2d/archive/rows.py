@@ -40,6 +40,8 @@ _VERSION = b"\x20"
 _VALUE = b"\x2a"
 _LEASE = b"\x30"
 
+_FIRST_VERSION = _VERSION + b"\x01"
+
 _WIRE_VARINT = 0
 _WIRE_BYTES = 2
 _FIXED_BYTES = {1: 8, 5: 4}
@@ -91,6 +93,11 @@ def numbers_in(row: bytes) -> bytes:
     """The bytes of a protobuf ``KeyValue`` that encode its revisions and version."""
     size, at = read_varint(row, 1) if row else (0, 0)
     return _numbers(row, at + size)
+
+
+def is_first_version(row: bytes) -> bool:
+    """Whether an encoded ``KeyValue`` has the version 1, so that its key is new."""
+    return numbers_in(row).endswith(_FIRST_VERSION)
 
 
 def _numbers(row: bytes, at: int) -> bytes:

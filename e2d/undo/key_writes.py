@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from attrs import frozen
 
-from e2d.archive.rows import numbers_in, split_row
+from e2d.archive.rows import is_first_version, split_row
 from e2d.model.changes import Change
 from e2d.undo.comparison import Comparison
 from e2d.undo.temporary_files import require_space
@@ -23,9 +23,6 @@ CREATE TABLE previous (id INTEGER PRIMARY KEY, revision INTEGER, key BLOB, value
 The SQLite tables of `KeyWrites`. ``previous`` has a row for each write whose previous
 value is wanted; its ``value`` is NULL while that is unknown.
 """
-
-_FIRST_VERSION = b"\x20\x01"
-"""The end of a ``KeyValue``'s numbers if its version is 1, so that the key is new."""
 
 _ADD = """
 INSERT INTO key_writes SELECT NULL, revision, source, ?, ?, ?, ? FROM changes
@@ -97,7 +94,7 @@ class KeyWrites:
         def rows() -> Iterator[tuple[object, ...]]:
             for revision, is_delete, row in changes:
                 key, value, _lease = split_row(row)
-                is_new = numbers_in(row).endswith(_FIRST_VERSION)
+                is_new = is_first_version(row)
                 kept = value if self.has_values and not is_delete else None
                 yield key, is_delete, is_new, kept, revision, source
 

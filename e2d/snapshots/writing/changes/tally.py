@@ -22,7 +22,7 @@ from datetime import datetime, timedelta
 from attrs import define, evolve, field, frozen
 
 from e2d.archive.names import ClusterFolder
-from e2d.archive.rows import key_in, numbers_in
+from e2d.archive.rows import is_first_version, key_in
 from e2d.cluster.etcd_keys import PREFIX, MassDelete
 from e2d.model.changes import Change
 
@@ -39,9 +39,6 @@ _ADJACENT_SECONDS = 2.0
 
 _LONGEST_PAUSE = timedelta(minutes=5)
 """The time without a drop after which a fall is over."""
-
-_FIRST_VERSION = b"\x20\x01"
-"""The field ``version`` of a new key's ``KeyValue``; see ``api/mvccpb/kv.proto``."""
 
 
 @frozen
@@ -104,7 +101,7 @@ class KeyTally:
         for revision, is_delete, row in changes:
             if revision != self._revision:
                 self._revision, self._balance_before = revision, self._balance
-            is_counted = is_delete or numbers_in(row).endswith(_FIRST_VERSION)
+            is_counted = is_delete or is_first_version(row)
             if not is_counted or key_in(row).startswith(PREFIX):
                 continue
             self._balance += -1 if is_delete else 1

@@ -197,7 +197,7 @@ class RandomTests(SynchronousTestCase):
         name = "snapshots.writing.changes.tally"
         for expected, old, new in [
             ("a wrong number", "self._balance_before, now)", "self._balance + 1, now)"),
-            ("a wrong number", ".endswith(_FIRST_VERSION)", ""),
+            ("a wrong number", "is_first_version(row)", "True"),
             ("a false notice", "max(MANY_KEYS, left)", "MANY_KEYS"),
         ]:
             code = load_changed(expected, [name], [(name, old, new)], [name])[name]
