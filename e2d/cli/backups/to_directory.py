@@ -39,6 +39,7 @@ from e2d.cli.backups.drilling import stage_printer
 from e2d.cli.backups.logins import read_users
 from e2d.cli.backups.restore_by_hand import fetch_given
 from e2d.cli.backups.swapping import EtcdSetup, SetupFinder
+from e2d.cli.backups.users import chosen_keys_warning
 from e2d.cli.init.distributions import Distribution
 from e2d.cli.init.etcd_processes import is_on, number_in
 from e2d.cli.terminal import Failed, WrongUsage, echo, print_note
@@ -220,7 +221,7 @@ class RestoreToDirectory:
             own = evolve(own, first_index=first_index)
             line, data = await self._prepare(work, own, int(above), setup)
             with open(database_in(work.path), "rb") as file:
-                auth = "on" if read_users(file).auth.enabled else "off"
+                auth = read_users(file).auth
             os.rename(f"{work.path}/member", f"{directory}/member")
         sync_directory(directory)
         assert data.key_endings is not None
@@ -231,7 +232,9 @@ class RestoreToDirectory:
         setup = evolve(setup, applications=found, wait_seconds=data.wait_seconds)
         steps = [
             *_summary(directory, line, data),
-            f"Authentication is {auth}, as in the snapshot. TLS is not affected.",
+            *(chosen_keys_warning(auth) if self._file else []),
+            f"Authentication is {'on' if auth.enabled else 'off'}, as in the snapshot."
+            " TLS is not affected.",
             *([_V2_KEYS] if await self._pool.run(partial(may_use_v2, setup)) else []),
             *(() if attempt else self._for_others(own, data)),
             *setup.steps(directory, label, line),

@@ -44,6 +44,11 @@ from e2d.support.files import database_in
 from e2d.support.machine.threads import SnapshotThreads
 from e2d.undo.sources import look_at_cluster
 
+_CHOSEN_KEYS = (
+    "WARNING: this file has only chosen keys, and is not a whole backup. All other"
+    " keys, and all users and roles, will be gone."
+)
+
 
 async def describe_clients(
     configuration: Configuration,
@@ -98,36 +103,48 @@ async def describe_clients(
         lines.append(f"WARNING: cannot read the snapshot's users and roles: {error}")
     finally:
         await client.close()
-    await pool.run(partial(_refuse_to_open, configuration, auth, path))
+    warnings += await pool.run(partial(_check_file, configuration, auth, path))
     lines = lines or [f"{'Other users' if own else 'Users'} and roles stay the same."]
     lines = [*preview_lines(Applications(kubernetes, patroni)), *lines]
     warnings += stale_files(configuration, current) if current else []
     return [*lines, _describe_auth(configuration, current, auth), *warnings]
 
 
-def _refuse_to_open(
-    configuration: Configuration, auth: AuthState | None, path: str | None
-) -> None:
+def chosen_keys_warning(auth: AuthState) -> list[str]:
     """
-    Refuse a file of chosen keys if it would switch authentication off. Blocks.
+    The warning for a file from ``e2d snapshot fetch --prefix``, if it is one.
 
-    Scripts restore such files, and nobody reads their previews. Only such a file has no
-    revision of its users: etcd stores one when it first starts.
+    Only such a file has no revision of its users: etcd stores one when it first starts.
     """
-    declared = configuration.etcd.auth
-    if path is None or (declared and declared.enable):
-        return
+    return [] if auth.revision else [_CHOSEN_KEYS]
+
+
+def _check_file(
+    configuration: Configuration, auth: AuthState | None, path: str | None
+) -> list[str]:
+    """
+    Warn of a file of chosen keys, or refuse it if it would switch authentication off.
+
+    Scripts restore such files, and nobody reads their previews. This blocks.
+    """
+    if path is None:
+        return []
     with suppress(OSError, BboltError), open(path, "rb") as file:
         auth = auth or read_users(file).auth  # there was no room to unpack it
+    warning = [] if auth is None else chosen_keys_warning(auth)
+    declared = configuration.etcd.auth
+    if not warning or (declared and declared.enable):
+        return warning
     is_on = read_auth_enabled(configuration.data_dir)
     if is_on is None:  # a spare, or a node that has lost its data
         is_on = etcd_login(configuration) is not None
-    if is_on and auth is not None and not auth.revision:
+    if is_on:
         raise Failed(
             "this file has only chosen keys and no users, so restoring it would switch"
             " authentication off: first set etcd.auth.enable and"
             " etcd.auth.rootPasswordFile on every node, and reload e2d"
         )
+    return warning
 
 
 def _describe_auth(

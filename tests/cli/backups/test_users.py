@@ -5,7 +5,7 @@ from pathlib import Path
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.archive.database import AuthState
-from e2d.cli.backups.users import _describe_auth, _refuse_to_open
+from e2d.cli.backups.users import _check_file, _describe_auth
 from e2d.cli.terminal import Failed
 from e2d.support.editing import edit_database
 from tests.archive.samples import DATABASE
@@ -56,7 +56,7 @@ class OpeningTests(SynchronousTestCase):
             self.database(root / "member/snap/db", {b"authEnabled": enabled})
         file = self.database(root / "chosen.db", {})
         try:
-            _refuse_to_open(loaded(f"{text}dataDir: {root}"), auth, file)
+            self.lines = _check_file(loaded(f"{text}dataDir: {root}"), auth, file)
         except Failed:
             return True
         return False
@@ -74,3 +74,10 @@ class OpeningTests(SynchronousTestCase):
         self.assertFalse(self.is_refused(self.LOGIN, self.CHOSEN, b"\x00"))
         self.assertFalse(self.is_refused(enabling, self.CHOSEN, b"\x01"))
         self.assertFalse(self.is_refused("", AuthState(1, enabled=False), b"\x01"))
+
+    def test_warned(self) -> None:
+        """The preview tells such a file from a whole backup."""
+        self.is_refused("", self.CHOSEN)
+        self.assertIn("not a whole backup", *self.lines)
+        self.is_refused("", AuthState(1, enabled=False))
+        self.assertEqual(self.lines, [])

@@ -114,6 +114,7 @@ class ChosenKeysTests(DaemonTestCase):
 
         done = node.e2d("snapshot", "restore", str(file), "--yes")
         self.assertEqual(done.code, 0, done)
+        self.assertIn("not a whole backup", done.out + done.err)
         node.serve()
         found = self.keys(lambda *words: node.etcdctl(*words).out)
         self.assertEqual({k: found[k] for k in found if b"e2d/" not in k}, expected)
@@ -139,4 +140,5 @@ class AgentTests(AgentTestCase):
         words = [f"--to-dir={directory}", f"--member={member.name}", cluster]
         steps = agent.command("snapshot", "restore", str(file), *words)
         self.assertIn("Authentication is off", steps)
+        self.assertIn("not a whole backup", steps)
         self.assertNotIn(b"planted", (directory / "member/snap/db").read_bytes())
