@@ -70,7 +70,8 @@ _BEFORE_ANY_KEY = 1
     "seconds",
     metavar="DURATION",
     callback=parse_keep,
-    help="Let no pruning remove the snapshot for so long: 30d, 7y or forever.",
+    help="Let no pruning remove the snapshot for so long: 30d, 7y or forever."
+    " With --name, the default is forever.",
 )
 @store_config_option
 @click.option(

@@ -67,11 +67,17 @@ class RequestTests(SynchronousTestCase):
         for command, words in (
             *((save, [f"--name={name}"]) for name in (*names, "a\n", "é")),
             *((save, [f"--keep={span}"]) for span in spans),
-            (keep, ["0badf00d"]),
         ):
             done = CliRunner().invoke(command, words)
             self.assertEqual(done.exit_code, 2, words)
             self.assertIn(": give ", done.output, words)
+
+    def test_keep_needs_a_duration(self):
+        """A new name alone does not turn a keep of 30 days into one for ever."""
+        for words in (["0badf00d"], ["0badf00d", "--name=audit"]):
+            done = CliRunner().invoke(keep, words)
+            self.assertEqual(done.exit_code, 2, words)
+            self.assertIn("--for", done.output.splitlines()[-1])
 
 
 CONFIGURATION = """

@@ -67,7 +67,7 @@ class KeepTests(RestoreTestCase):
         self.push(cluster, node)
         self.assertLessEqual({kept["version"], plain}, versions(self.store))
 
-        snapshot(node, "keep", plain, "--name=audit")
+        snapshot(node, "keep", plain, "--name=audit", "--for=forever")
         for _ in range(2):
             snapshot(node, "save")
         self.push(cluster, node)
@@ -139,7 +139,7 @@ class BucketTests(LogCase):
             return not done.code and json.loads(done.out)
 
         version = until("all nodes have told their settings", saved)["version"]
-        snapshot(second, "keep", "early", "--name=audit")
+        snapshot(second, "keep", "early", "--name=audit", "--for=forever")
         self.assertEqual(snapshot(third, "show", "audit")["version"], version)
         command(third, "snapshot", "verify", "early", code=1)
         self.assertRegex(command(third, "snapshot", "list").out, "audit .* forever")
@@ -166,7 +166,7 @@ class OldNodeTests(RestoreTestCase):
 
         await_pruners(old.name)
         version = snapshot(new, "save")["version"]
-        asked = (("save", "--keep=7y"), ("keep", version, "--name=audit"))
+        asked = (("save", "--keep=7y"), ("keep", version, "--for=1d"))
         for words in asked:
             refused = command(new, "snapshot", *words, code=1)
             self.assertRegex(refused.err, f"{old.name} .* e2d 1.6")

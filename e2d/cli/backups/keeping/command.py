@@ -6,6 +6,8 @@ from typing import TYPE_CHECKING
 
 import click
 
+from e2d.advice import Advice, Command
+from e2d.archive.catalogue import Catalogue
 from e2d.archive.names import SnapshotName
 from e2d.cli.backups.access import configuration_or_default, why_outdated, with_store
 from e2d.cli.backups.keeping.request import (
@@ -20,7 +22,6 @@ from e2d.cli.backups.options import store_config_option
 from e2d.cli.config import json_option
 from e2d.cli.terminal import (
     Failed,
-    WrongUsage,
     confirm_with_reactor,
     print_result,
     require_terminal,
@@ -39,15 +40,13 @@ if TYPE_CHECKING:
     from e2d.support.machine.threads import SnapshotThreads
 
 
-_RELEASED = "left to snapshot.retention"
-
-
 @click.command()
 @click.argument("version")
 @click.option(
     "--for",
     "seconds",
     metavar="DURATION",
+    required=True,
     callback=parse_keep,
     help="How long from now: 30d, 7y or forever. 0 leaves it to the retention again.",
 )
@@ -57,7 +56,7 @@ _RELEASED = "left to snapshot.retention"
 @json_option
 def keep(
     version: str,
-    seconds: float | None,
+    seconds: float,
     name: str | None,
     config: str | None,
     *,
@@ -70,13 +69,13 @@ def keep(
     VERSION is the snapshot's version or name. No pruning removes it in that time, from
     the store or from its copy.
     """
-    if seconds is None and name is None:
-        raise WrongUsage("give --for, --name or both")
     request = KeepRequest(name, seconds)
     configuration = configuration_or_default(config, needs.KEEP)
     request.require_later_nodes(config, configuration)
 
-    async def change(pool: SnapshotThreads, store: ISnapshotStore) -> Mark:
+    async def change(
+        pool: SnapshotThreads, store: ISnapshotStore
+    ) -> tuple[Mark, Catalogue]:
         from e2d.support.machine.clock import wall_clock
 
         if reason := await why_outdated(store):
@@ -89,7 +88,8 @@ def keep(
         old = await read_mark(store, snapshot)
         if old is None or await MarkCheck(lambda: keys, pool.run).doubt(old):
             old = Mark(snapshot=snapshot, until=FOREVER if old else None)
-        newest = max(stored.name for stored in (await catalogue_in(store)).snapshots)
+        catalogue = await catalogue_in(store)
+        newest = max(stored.name for stored in catalogue.snapshots)
         now = time_not_before(wall_clock(), newest.taken_at)
         mark = request.applied_to(old, now)
         if not yes and old.until and old.until > max(now, mark.until or now):
@@ -103,15 +103,29 @@ def keep(
         if mark.until and not await is_whole(store, snapshot):
             raise Failed(f"{snapshot.version} has just been pruned: choose another")
         await _tell_copy(configuration, pool, snapshot, content)
-        return mark
+        return mark, catalogue
 
-    mark = with_store(configuration, change)
+    mark, catalogue = with_store(configuration, change)
     snapshot = mark.snapshot
     named = f" ({mark.name})" if mark.name else ""
-    kept = f"kept {keep_text(mark, configuration)}" if mark.until else _RELEASED
     document = {"version": snapshot.version, "name": str(snapshot)}
-    text = f"snapshot {snapshot.version}{named} is {kept}"
+    if mark.until:
+        state = f"kept {keep_text(mark, configuration)}"
+    else:
+        state = _released(snapshot, catalogue)
+    text = Advice(f"snapshot {snapshot.version}{named} is ", state)
     print_result(document | keep_document(mark), text, as_json=as_json)
+
+
+def _released(snapshot: SnapshotName, catalogue: Catalogue) -> str:
+    """Say what removes a snapshot that is no longer kept."""
+    folder = snapshot.folder
+    if not catalogue.has_later(folder.lineage, folder.generation):
+        return "left to snapshot.retention"
+    return Advice(
+        "no longer kept; its generation was replaced, so it stays until you run ",
+        Command("e2d snapshot prune --generation", str(folder.generation)),
+    )
 
 
 async def _ask_etcd(

@@ -53,7 +53,7 @@ name_option = click.option(
     "--name",
     metavar="NAME",
     callback=_parse_name,
-    help="A name that stands for the snapshot's version. Alone, it keeps it forever.",
+    help="A name that stands for the snapshot's version.",
 )
 
 
