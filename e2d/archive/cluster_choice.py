@@ -251,6 +251,21 @@ class Histories:
                 notes[str(other)] = [heartbeat.beat, heartbeat.revision]
         return notes
 
+    def noted_ends(self) -> list[int]:
+        """
+        The last revision that the store had of each earlier generation, as the latest
+        one has noted it. Those backups may have been removed since.
+        """
+        heartbeat = self.all[-1].heartbeat if self.all else None
+        ends = []
+        for note in ((heartbeat and heartbeat.follows) or {}).values():
+            match note:
+                case [_beat, int(revision)]:
+                    ends.append(revision)
+                case _:
+                    continue
+        return ends
+
     def line_of(self, lineage: str | None) -> set[ClusterFolder]:
         """
         Choose one folder for each generation of a lineage, up to the running one.

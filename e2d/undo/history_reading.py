@@ -85,6 +85,7 @@ class HistoryReader:
     :ivar oldest: the oldest revision that etcd still had.
     :ivar sources: the revisions that each source has contributed, from first to last.
     :ivar snapshots: the snapshots of the generations that were read, the oldest first.
+    :ivar ends: the last revisions of earlier generations, as far as they are known.
     :ivar problems: why parts of the history were not read.
     :ivar clock_step: the first revision at which the times go backwards, if any.
     """
@@ -105,6 +106,7 @@ class HistoryReader:
     problems: list[str] = field(factory=list, init=False)
     clock_step: int | None = field(default=None, init=False)
     snapshots: list[SnapshotName] = field(factory=list, init=False)
+    ends: list[int] = field(factory=list, init=False)
     _damaged: set[LogObject] = field(factory=set, init=False)
     _logged_bytes: int = field(default=0, init=False)
     _key_missing: KeyMissing | None = field(default=None, init=False)
@@ -236,6 +238,7 @@ class HistoryReader:
         """
         lines = await backups.ask(lambda histories: histories.lines(self.generation))
         own = lines.pop() if lines else []
+        self.ends = await backups.ask(lambda histories: histories.noted_ends())
         self.earlier = sorted(
             {name.folder.generation for line in lines for name in line}
         )

@@ -230,9 +230,12 @@ def _source_lines(
     for span in missing:
         is_leap = span.last - span.after >= ADDED_REVISIONS // 2
         if is_leap and span.after > 1:
+            ends = (end for end in reader.ends if span.after < end < span.last)
+            end = max(ends, default=span.after)
+            if end > span.after:  # the last backups before the restore were removed
+                yield _unavailable(Revisions(span.after, end))
             yield Line(
-                f"The cluster was restored between revisions {span.after} and"
-                f" {span.last}."
+                f"The cluster was restored between revisions {end} and {span.last}."
             )
             yield Line("That may have undone changes before it.")
         elif is_leap and reader.earlier:
@@ -240,7 +243,11 @@ def _source_lines(
                 f"The cluster was restored, and went on from revision {span.last}."
             )
         else:
-            yield Line(f"No history is available for {_revisions(span)}.", Tone.CAUTION)
+            yield _unavailable(span)
+
+
+def _unavailable(span: Revisions) -> Line:
+    return Line(f"No history is available for {_revisions(span)}.", Tone.CAUTION)
 
 
 def _history_table(
