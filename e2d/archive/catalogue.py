@@ -110,6 +110,14 @@ class Catalogue:
                 sizes[stored.name.folder] += stored.stored_bytes
         return sizes
 
+    @property
+    def unmarked_folders(self) -> set[ClusterFolder]:
+        """The folders with a change log, or with a snapshot that no mark can keep."""
+        unmarked = (stored for stored in self.snapshots if not stored.is_marked)
+        return {stored.name.folder for stored in unmarked}.union(
+            part.name.folder for part in self.log
+        )
+
     def is_stray(self, folder: ClusterFolder) -> bool:
         """
         Whether a folder in the snapshot store has no trace of a backup, or of a

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from datetime import datetime
 from enum import Enum
 
@@ -225,11 +225,21 @@ class ReplacedBackups:
 
     @classmethod
     def among(
-        cls, sizes: Mapping[ClusterFolder, int], *, is_partial: bool = False
+        cls,
+        sizes: Mapping[ClusterFolder, int],
+        unmarked: Container[ClusterFolder],
+        *,
+        is_partial: bool = False,
     ) -> ReplacedBackups | None:
-        """Sum up a store's folders; None if it has one generation, or two lineages."""
+        """
+        Sum up a store's folders; None if it has one generation, or two lineages.
+
+        :param unmarked: the folders that have more than marked snapshots. The others
+            were pruned already, and are left out.
+        """
         latest = max((folder.generation for folder in sizes), default=0)
         old = [folder for folder in sizes if folder.generation < latest]
+        old = [folder for folder in old if is_partial or folder in unmarked]
         if not old or len({folder.lineage for folder in sizes}) > 1:
             return None
         old.sort(key=sizes.__getitem__, reverse=True)

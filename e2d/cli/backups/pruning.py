@@ -165,8 +165,11 @@ class _Run:
         pruning.errors += [StoreError(_FORKED.format(lineage)) for lineage in forked]
         pruning.is_finished = all(batch.is_finished for batch in expired)
         self._report(pruning, "", {})
-        sizes = catalogue.folder_bytes
-        replaced = ReplacedBackups.among(sizes, is_partial=not outline.is_whole)
+        replaced = ReplacedBackups.among(
+            catalogue.folder_bytes,
+            catalogue.unmarked_folders,
+            is_partial=not outline.is_whole,
+        )
         if replaced and (self._dry_run or not due):  # else the sizes have changed
             print_note(replaced_text(replaced))
 

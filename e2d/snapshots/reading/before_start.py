@@ -122,7 +122,9 @@ class StoreSurvey:
             claims=claims,
             only_seals=self._keys.only_seals,
             replaced=ReplacedBackups.among(
-                catalogue.folder_bytes, is_partial=not outline.is_whole
+                catalogue.folder_bytes,
+                catalogue.unmarked_folders,
+                is_partial=not outline.is_whole,
             ),
         )
         chooser = BackupChooser(self._store, self._keys)

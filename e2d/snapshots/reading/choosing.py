@@ -69,8 +69,8 @@ _UNREADABLE_HEARTBEAT = (
 )
 
 _NO_HEARTBEAT = (
-    "the store lacks the cluster's heartbeat (head.json), as an unfinished"
-    " copy does. Later backups may be missing."
+    "the store lacks the cluster's heartbeat (head.json), as an unfinished copy does,"
+    " or a copy of single snapshots. Later backups may be missing."
 )
 
 _AFTER_ORIGINAL = "the store also has parts of backups later than Go e2d's."

@@ -118,7 +118,7 @@ class StatusTests(SynchronousTestCase):
             for number, size in ((1, 1000), (2, 4000), (3, 9000))
         }
         report = full_report()
-        replaced = ReplacedBackups.among(sizes, is_partial=True)
+        replaced = ReplacedBackups.among(sizes, (), is_partial=True)
         report = evolve(
             report,
             snapshots=evolve(report.snapshots, replaced=replaced),

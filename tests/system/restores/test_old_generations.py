@@ -67,6 +67,12 @@ class GenerationTests(ChoiceCase):
         self.assertEqual({each["generation"] for each in listed["changes"]}, {2})
         self.snapshot("verify", "audit")
         self.snapshot("verify", f"--revision={green}", code=1)
+        self.assertNotIn("--generation", self.snapshot("list").out)
+        gaps = re.findall(
+            r"No history is available for revisions (\d+) to (\d+)",
+            self.keys("history", "colour").out,
+        )
+        self.assertTrue(any(int(first) <= green < int(last) for first, last in gaps))
 
     def lose_all(self, directory=None):
         """An empty node restores the newest state by itself."""
@@ -94,6 +100,8 @@ class GenerationTests(ChoiceCase):
         self.assertIn("e2d/aside", command(node, "status", "--full").out)
         self.lose_all(self.store)
         self.assertIn("white", self.keys("history", "colour", "--values").out)
+        released = self.snapshot("keep", "audit", "--for=0", "--yes")
+        self.assertIn("prune --generation 1", released.out)
 
         lose(node)
         node.configure(snapshot=node.keys["snapshot"] | {"file": f"file://{archive}/"})

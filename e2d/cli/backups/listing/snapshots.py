@@ -124,6 +124,7 @@ class _Listing:
     _runs: LogRuns = field(factory=LogRuns)
     _counts: Counter[str] = field(factory=Counter)
     _sizes: Counter[ClusterFolder] = field(factory=Counter)
+    _unmarked: set[ClusterFolder] = field(factory=set)
     _first_unknown: str = ""
     _last_missing: str = ""
 
@@ -148,6 +149,7 @@ class _Listing:
     def _count(self, page: Catalogue) -> None:
         self._runs.add(page)
         self._sizes.update(page.folder_bytes)
+        self._unmarked |= page.unmarked_folders
         self._counts.update(
             snapshots=len(page.snapshots),
             unread=sum(stored.is_damaged is None for stored in page.snapshots),
@@ -170,7 +172,7 @@ class _Listing:
             lines.append(Line("original  the snapshot that Go e2d wrote"))
         elif not self._counts["snapshots"]:
             lines.append(Line("there are no snapshots"))
-        if replaced := ReplacedBackups.among(self._sizes):
+        if replaced := ReplacedBackups.among(self._sizes, self._unmarked):
             lines.append(Line(replaced_text(replaced)))
         lost = f"such as {self._last_missing}: only the manifest (.json) is left"
         foreign = f"such as {printable(self._first_unknown)}"
