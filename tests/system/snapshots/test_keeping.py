@@ -1,14 +1,17 @@
 """Snapshots that a person has saved or kept outlast e2d's own."""
 
 import json
+import os
 from pathlib import Path
 
+from tests.harness.clients.load import Gateway
 from tests.harness.etcd.lines import newest
 from tests.harness.nodes.agent_commands import CommandCase
 from tests.harness.nodes.clusters import FORMING, POLL
 from tests.harness.nodes.releases import PREVIOUS, install
 from tests.harness.snapshots.change_log import LogCase
 from tests.harness.snapshots.restores import RestoreTestCase, command, save, start
+from tests.harness.stores.s3_server import CREDENTIALS
 from tests.harness.watching import until
 from tests.options import long
 
@@ -143,6 +146,54 @@ class BucketTests(LogCase):
         self.assertEqual(snapshot(third, "show", "audit")["version"], version)
         command(third, "snapshot", "verify", "early", code=1)
         self.assertRegex(command(third, "snapshot", "list").out, "audit .* forever")
+
+    def test_large_snapshot_is_handed_on(self) -> None:
+        """One that is too large to be copied at once reaches another bucket whole."""
+        self.cluster_ = self.backed_up(
+            requiredClusterSize=1,
+            discovery=None,
+            snapshot=self.bucket() | self.sealed(),
+        )
+        self.cluster_.variables = CREDENTIALS
+        (node,) = self.cluster_.found(1)
+        gateway = Gateway(node.client)
+        self.addCleanup(gateway.close)
+        for number in range(24):
+            gateway.put(f"large/{number}", os.urandom(1 << 19).hex())
+        saved = snapshot(node, "save")
+        archive = self.bucket()["file"]
+        copied = snapshot(node, "copy", saved["version"], f"--to={archive}")
+        self.assertTrue(copied["encrypted"])
+        node.stop()
+        node.configure(snapshot=node.keys["snapshot"] | {"file": archive})
+        (listed,) = snapshot(node, "list")["snapshots"]
+        self.assertGreater(listed["stored_bytes"], 8 << 20)
+        command(node, "snapshot", "verify", saved["version"])
+
+
+@long
+class AgentTests(CommandCase):
+    """An agent has the same commands."""
+
+    def test_commands(self) -> None:
+        """It keeps, lists, copies and prunes, each with JSON."""
+        (member,) = self.plain(newest())
+        (agent,) = self.guarded(member)
+
+        def run(*words):
+            return json.loads(agent.command("snapshot", *words, "--json"))
+
+        version = run("save")["version"]
+        self.assertEqual(run("keep", version, "--for=7y", "--name=x")["label"], "x")
+        agent.command("snapshot", "verify", "x", "--drill")
+        (listed,) = [one for one in run("list")["snapshots"] if one["label"] == "x"]
+        self.assertEqual((listed["by_hand"], listed["drill"]["passed"]), (True, True))
+        self.assertIn(version, [one["version"] for one in run("drills")["drills"]])
+        archive = Path(self.mktemp()).absolute()
+        archive.mkdir()
+        run("copy", "x", f"--to=file://{archive}/")
+        self.assertEqual(versions(archive), {version})
+        self.assertNotIn(version, run("prune", "--dry-run")["would_remove"])
 
 
 @long
