@@ -263,6 +263,12 @@ def print_note(text: str) -> None:
     click.echo("\x1b[G\x1b[Knote: " + printable(completed(text)), err=True)
 
 
+def print_plain(*lines: str) -> None:
+    """Print lines as they are, except for characters that could control a terminal."""
+    for line in lines:
+        click.echo(printable(line))
+
+
 def print_next(purpose: str, command: Command | str) -> None:
     """
     End a long output with the command to type next.

@@ -13,11 +13,10 @@ from e2d.cli.init import compose, files, instructions, settings, store, this_mac
 from e2d.cli.init.distributions import PLAIN, Distribution, distribution_of
 from e2d.cli.init.service_needs import proxy_notes, service_needs
 from e2d.cli.options import path_option
-from e2d.cli.terminal import Failed, WrongUsage, run_with_reactor
+from e2d.cli.terminal import Failed, WrongUsage, print_plain, run_with_reactor
 from e2d.cli.version import installed_password_refusal
 from e2d.config import Configuration
 from e2d.interfaces import IDaemonReactor, StoreError
-from e2d.status.text import printable
 
 _NO_STORE = "none"
 
@@ -150,7 +149,7 @@ def _write_new(
     project = None if agent else compose.project()
     if project and (directory / "keep").exists():
         compose.reuse_keys(directory, peers)
-        _print(*compose.REUSED, *compose.next_steps(project))
+        print_plain(*compose.REUSED, *compose.next_steps(project))
         return
     files.refuse_existing(directory)
     with _failing_with_store():
@@ -189,14 +188,16 @@ def _write_new(
         *store.prepare(configuration),
     ]
     if project:  # the notes are about machines, and the container of init is none
-        _print(*compose.next_steps(project))
+        print_plain(*compose.next_steps(project))
         return
-    _print(*(f"Note: {note}." for note in notes), "")
+    print_plain(*(f"Note: {note}." for note in notes), "")
     if not agent:
-        _print(*instructions.about_clients(secrets.get(files.CLIENT_CERT)), "")
-    _print(*instructions.next_steps(directory, configuration, needs, kubernetes))
+        print_plain(*instructions.about_clients(secrets.get(files.CLIENT_CERT)), "")
+    print_plain(*instructions.next_steps(directory, configuration, needs, kubernetes))
     if machine.client_hosts and not agent:
-        _print(*instructions.client_step(machine.client_hosts, passwords=passwords))
+        print_plain(
+            *instructions.client_step(machine.client_hosts, passwords=passwords)
+        )
 
 
 def _check_options(url: str | None, *of_a_cluster: object, agent: bool) -> None:
@@ -233,7 +234,7 @@ async def _configure_agent(
     from e2d.cli.init.local_etcd import agent_settings
 
     etcd, findings, has_kubernetes = await agent_settings(reactor)
-    _print(*findings)
+    print_plain(*findings)
     distribution = distribution_of(str(etcd["caCert"]) if "caCert" in etcd else None)
     kubernetes = distribution if has_kubernetes or distribution != PLAIN else None
     secrets = files.agent_secrets(etcd, instructions.agent_readme(kubernetes))
@@ -244,9 +245,4 @@ async def _configure_agent(
 
 
 async def _try_store(configuration: Configuration, reactor: IDaemonReactor) -> None:
-    _print(await store.try_store(reactor, configuration))
-
-
-def _print(*lines: str) -> None:
-    for line in lines:
-        click.echo(printable(line))
+    print_plain(await store.try_store(reactor, configuration))

@@ -305,12 +305,15 @@ class Pruner:
         mark = await read_mark(self._store, name)
         if await self.marks.keeps(mark, listed):
             return False
+        if is_dry:
+            return True
         # First the manifest: without it, the rest counts as unfinished.
-        for path in () if is_dry else (name.manifest, name.snapshot):
+        for path in (name.manifest, name.snapshot):
             with suppress(ObjectMissing):
                 await self._store.remove(path)
-        # The inventory may still have it as kept. The mark or a note says otherwise.
-        if mark and not is_dry and not (mark.serial and await self._note([name])):
+        # The inventory may still list it as kept, so a note or the mark must remain.
+        is_unnoted = mark and mark.serial and await self._note([name])
+        if mark and not is_unnoted:
             with suppress(ObjectMissing):
                 await self._store.remove(name.mark)
         return True

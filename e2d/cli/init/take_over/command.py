@@ -9,7 +9,6 @@ from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
-import click
 from attrs import define, field, frozen
 
 from e2d.agent.client import AgentClient
@@ -29,7 +28,7 @@ from e2d.cli.init.take_over.earlier import (
 )
 from e2d.cli.init.take_over.machine import Machine, require_plain
 from e2d.cli.init.take_over.steps import Handover
-from e2d.cli.terminal import Failed, WrongUsage, run_with_reactor
+from e2d.cli.terminal import Failed, WrongUsage, print_plain, run_with_reactor
 from e2d.cluster.etcd_keys import LINEAGE
 from e2d.config import Configuration, ConfigurationError, load
 from e2d.config.portable import SERVICE_DIRECTORY
@@ -42,7 +41,6 @@ from e2d.etcd.process.versions import password_refusal, version_refusal
 from e2d.host.facts import host_facts
 from e2d.interfaces import EtcdError, IDaemonReactor
 from e2d.model import Address, EtcdMember, EtcdRole, EtcdVersion
-from e2d.status.text import printable
 from e2d.support.machine.clock import wall_clock
 
 _GOSSIP_KEY = "pki/gossip.key"
@@ -82,9 +80,9 @@ def write_take_over(
     notes = [*draft.result.notes, *settings.peer_notes(configuration)]
     notes += store.prepare(configuration)
     node, keep = directory / "node", out_dir / "keep"
-    _print(*(f"Note: {note}." for note in dict.fromkeys(notes)), "")
-    _print(f"Wrote {node}/ and {keep}/. Both contain secret keys.", *needs, "")
-    _print(*handover.steps(node, keep))
+    print_plain(*(f"Note: {note}." for note in dict.fromkeys(notes)), "")
+    print_plain(f"Wrote {node}/ and {keep}/. Both contain secret keys.", *needs, "")
+    print_plain(*handover.steps(node, keep))
 
 
 def _renew_keep(new: Path, agents: Path) -> None:
@@ -193,11 +191,11 @@ class _Draft:
             route, lines, cluster = await first_working(
                 pool, member, routes, login, _ask
             )
-            _print(*lines)
+            print_plain(*lines)
             translate = partial(self._translate, member, route, login, cluster)
             text, handover = await read_in(pool, translate)
         if self._earlier is None:
-            _print(await store.try_store(reactor, handover.configuration))
+            print_plain(await store.try_store(reactor, handover.configuration))
         return text, handover
 
     def _translate(
@@ -327,8 +325,3 @@ def _is_open(address: Address) -> bool:
     with suppress(OSError), socket.create_connection(place, _CONNECT_SECONDS):
         return True
     return False
-
-
-def _print(*lines: str) -> None:
-    for line in lines:
-        click.echo(printable(line))
