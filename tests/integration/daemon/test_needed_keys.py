@@ -22,7 +22,7 @@ class NeededKeysTests(DaemonTestCase):
         node.configure(snapshot={"file": f"file://{node.root}/store/"})
         node.serve()
         node.configure(evictAfter="soon")
-        for command in (["status"], ["snapshot", "save"]):
+        for command in (["status"], ["snapshot", "save", "--json"]):
             done = node.e2d(*command)
             self.assertEqual(done.code, 0, done.err)
             self.assertRegex(done.err, "^warning: .*`evictAfter`.*\n$")

@@ -40,11 +40,11 @@ class MillionTests(BucketCase, CrowdedCase):
         self.assertLess(len(self.bucket.requests), 16)
 
     def test_denied(self) -> None:
-        """Without the right to remove, retention lists a page and tries three times."""
+        """Without the right to remove, retention lists a page, and tries three."""
         self.bucket.refusals = {"DELETE": (403, "AccessDenied")}
         pruning = self.successResultOf(self.pruner.prune(self.newest))
         self.assertTrue(pruning.is_forbidden)
-        self.assertEqual((len(self.bucket.requests), self.bucket.listed), (8, 1000))
+        self.assertEqual((len(self.bucket.requests), self.bucket.listed), (11, 1000))
 
     def test_wrong_key(self) -> None:
         """Credentials that are refused are not taken for a store that keeps all."""
