@@ -25,3 +25,17 @@ class Usage:
     def ratio(self) -> float:
         """The used fraction of the limit."""
         return self.used / self.limit
+
+
+@frozen(kw_only=True)
+class ReplacedBackups:
+    """
+    The backups of a cluster's earlier generations, whose snapshots no daemon prunes.
+
+    :param generations: their numbers, the one with the most bytes first.
+    :param is_partial: whether the store was not listed whole, so there may be more.
+    """
+
+    generations: tuple[int, ...]
+    stored_bytes: int
+    is_partial: bool = False

@@ -12,6 +12,7 @@ from attrs import asdict, field, frozen
 from e2d.advice.problem import Problem, printed
 from e2d.model.etcd import DataEnd, EtcdMember
 from e2d.model.identities import ClusterID, MemberID, Revision
+from e2d.model.limits import ReplacedBackups
 from e2d.model.recovery import RestoreOffer, RestoreProposal, SnapshotSource
 
 SNAPSHOT_SUFFIX = ".snap"
@@ -210,44 +211,29 @@ class Elsewhere:
         return tuple(StoredCluster(**asdict(folder)) for folder in sorted(self.folders))
 
 
-@frozen(kw_only=True)
-class ReplacedBackups:
+def replaced_backups(
+    sizes: Mapping[ClusterFolder, int],
+    unmarked: Container[ClusterFolder],
+    *,
+    is_partial: bool = False,
+) -> ReplacedBackups | None:
     """
-    The backups of a cluster's earlier generations, whose snapshots no daemon prunes.
+    Sum up a store's folders; None if it has one generation, or two lineages.
 
-    :param generations: their numbers, the one with the most bytes first.
-    :param is_partial: whether the store was not listed whole, so there may be more.
+    :param unmarked: the folders that have more than marked snapshots. The others
+        were pruned already, and are left out.
     """
-
-    generations: tuple[int, ...]
-    stored_bytes: int
-    is_partial: bool = False
-
-    @classmethod
-    def among(
-        cls,
-        sizes: Mapping[ClusterFolder, int],
-        unmarked: Container[ClusterFolder],
-        *,
-        is_partial: bool = False,
-    ) -> ReplacedBackups | None:
-        """
-        Sum up a store's folders; None if it has one generation, or two lineages.
-
-        :param unmarked: the folders that have more than marked snapshots. The others
-            were pruned already, and are left out.
-        """
-        latest = max((folder.generation for folder in sizes), default=0)
-        old = [folder for folder in sizes if folder.generation < latest]
-        old = [folder for folder in old if is_partial or folder in unmarked]
-        if not old or len({folder.lineage for folder in sizes}) > 1:
-            return None
-        old.sort(key=sizes.__getitem__, reverse=True)
-        return cls(
-            generations=tuple(dict.fromkeys(folder.generation for folder in old)),
-            stored_bytes=sum(sizes[folder] for folder in old),
-            is_partial=is_partial,
-        )
+    latest = max((folder.generation for folder in sizes), default=0)
+    old = [folder for folder in sizes if folder.generation < latest]
+    old = [folder for folder in old if is_partial or folder in unmarked]
+    if not old or len({folder.lineage for folder in sizes}) > 1:
+        return None
+    old.sort(key=sizes.__getitem__, reverse=True)
+    return ReplacedBackups(
+        generations=tuple(dict.fromkeys(folder.generation for folder in old)),
+        stored_bytes=sum(sizes[folder] for folder in old),
+        is_partial=is_partial,
+    )
 
 
 @frozen

@@ -22,8 +22,7 @@ from e2d.advice.problem import Problem
 from e2d.advice.target import Target
 from e2d.model import Alarm, EtcdMember, EtcdStatus, MemberID
 from e2d.model.etcd import LongLock
-from e2d.model.limits import Usage
-from e2d.model.store import ReplacedBackups
+from e2d.model.limits import ReplacedBackups, Usage
 from e2d.model.summary import Difference, LossCost, NodeSummary
 from e2d.status.ring_report import RingReport
 from e2d.status.warnings import StatusWarning

@@ -10,7 +10,7 @@ from e2d.cluster.leases import LONGEST_WAIT
 from e2d.cluster.wording import duration_text, list_names
 from e2d.model import Alarm
 from e2d.model.codes import Code
-from e2d.model.store import ReplacedBackups
+from e2d.model.limits import ReplacedBackups
 from e2d.model.summary import Paused
 from e2d.status.document import Snapshots, Status
 from e2d.status.json_form import to_json

@@ -40,7 +40,7 @@ from e2d.cli.terminal import (
 from e2d.config import needs
 from e2d.interfaces import ISnapshotStore, ObjectMissing, StoreError
 from e2d.model.recovery import OrderKind
-from e2d.model.store import ReplacedBackups
+from e2d.model.store import replaced_backups
 from e2d.snapshots.reading.contents import answer, contents_of
 from e2d.snapshots.reading.outline import outline_of
 from e2d.status.document import Status
@@ -165,7 +165,7 @@ class _Run:
         pruning.errors += [StoreError(_FORKED.format(lineage)) for lineage in forked]
         pruning.is_finished = all(batch.is_finished for batch in expired)
         self._report(pruning, "", {})
-        replaced = ReplacedBackups.among(
+        replaced = replaced_backups(
             catalogue.folder_bytes,
             catalogue.unmarked_folders,
             is_partial=not outline.is_whole,

@@ -50,7 +50,7 @@ from e2d.model import (
 )
 from e2d.model.etcd import DataEnd
 from e2d.model.recovery import RestoreOffer
-from e2d.model.store import ReplacedBackups
+from e2d.model.store import replaced_backups
 from e2d.snapshots.reading.backup_store import BackupStore, StoredFile
 from e2d.snapshots.reading.choosing import BackupChooser
 from e2d.snapshots.reading.claims import decode_restore_claim
@@ -121,7 +121,7 @@ class StoreSurvey:
             description,
             claims=claims,
             only_seals=self._keys.only_seals,
-            replaced=ReplacedBackups.among(
+            replaced=replaced_backups(
                 catalogue.folder_bytes,
                 catalogue.unmarked_folders,
                 is_partial=not outline.is_whole,

@@ -16,7 +16,7 @@ from e2d.cluster.situation import Situation
 from e2d.model import DataKind, GossipState, Pause
 from e2d.model.codes import Code
 from e2d.model.limits import Usage
-from e2d.model.store import ClusterFolder, ReplacedBackups
+from e2d.model.store import ClusterFolder, replaced_backups
 from e2d.status.node_status import cluster_report
 from e2d.status.report import ChangeLogReport, Report, RestartReport
 from e2d.status.warnings import coded
@@ -118,7 +118,7 @@ class StatusTests(SynchronousTestCase):
             for number, size in ((1, 1000), (2, 4000), (3, 9000))
         }
         report = full_report()
-        replaced = ReplacedBackups.among(sizes, (), is_partial=True)
+        replaced = replaced_backups(sizes, (), is_partial=True)
         report = evolve(
             report,
             snapshots=evolve(report.snapshots, replaced=replaced),

@@ -31,7 +31,7 @@ from e2d.cli.text import Line, Tone, aligned
 from e2d.config import needs
 from e2d.interfaces import ISnapshotStore
 from e2d.model import format_id
-from e2d.model.store import ReplacedBackups
+from e2d.model.store import replaced_backups
 from e2d.snapshots.reading.backup_store import BackupStore
 from e2d.snapshots.reading.contents import LogRuns, compared_catalogues
 from e2d.snapshots.reading.marks import FOREVER, Mark
@@ -172,7 +172,7 @@ class _Listing:
             lines.append(Line("original  the snapshot that Go e2d wrote"))
         elif not self._counts["snapshots"]:
             lines.append(Line("there are no snapshots"))
-        if replaced := ReplacedBackups.among(self._sizes, self._unmarked):
+        if replaced := replaced_backups(self._sizes, self._unmarked):
             lines.append(Line(replaced_text(replaced)))
         lost = f"such as {self._last_missing}: only the manifest (.json) is left"
         foreign = f"such as {printable(self._first_unknown)}"
