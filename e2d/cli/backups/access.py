@@ -20,6 +20,7 @@ from e2d.archive.history import History, Point
 from e2d.archive.names import LEFT_MARK, SnapshotName
 from e2d.archive.refusals import Alternative, NotRestorable
 from e2d.cli.backups.options import KeyOptions, Wanted, point_lines
+from e2d.cli.backups.output import progress_bar
 from e2d.cli.config import file_or_default, load_or_refuse
 from e2d.cli.daemon.files import local_file
 from e2d.cli.terminal import Failed, WrongUsage, echo, print_note, run_with_reactor
@@ -295,7 +296,12 @@ async def make_fetcher(
         )
     )
     return SnapshotFetcher(
-        store, keys, opening.unsigned, run_in_pool=pool.run, warn=cache(_print_weakness)
+        store,
+        keys,
+        opening.unsigned,
+        run_in_pool=pool.run,
+        warn=cache(_print_weakness),
+        progress=progress_bar,
     )
 
 

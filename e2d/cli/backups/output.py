@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING
 
 import click
@@ -80,9 +80,10 @@ def progress_bar(label: str, total: int) -> Iterator[Callable[[int], None]]:
     """
     Show a progress bar with the time left, if this is a terminal.
 
+    A full bar ends at once, so the bar of the next stage may begin inside the block.
+
     :param total: roughly how much is to be done, in any unit.
-    :return: a function to be called with the number so far, always from the same
-        thread.
+    :return: a function to be called with the number so far, by one thread at a time.
     """
     if not sys.stderr.isatty() or total <= 0:
         yield lambda _done: None
@@ -91,9 +92,14 @@ def progress_bar(label: str, total: int) -> Iterator[Callable[[int], None]]:
 
     def advance(done: int) -> None:
         nonlocal shown
-        before = shown
-        shown = min(done, total)
-        bar.update(shown - before)
+        if shown < total:
+            bar.update(done - shown)
+            shown = done
+        if shown >= total:
+            stack.close()
 
-    with click.progressbar(length=total, label=label, file=sys.stderr, width=30) as bar:
+    with ExitStack() as stack:
+        bar = stack.enter_context(
+            click.progressbar(length=total, label=label, file=sys.stderr, width=30)
+        )
         yield advance

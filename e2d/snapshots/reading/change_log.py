@@ -30,6 +30,7 @@ from e2d.archive.replay import OtherHistory, Replay
 from e2d.archive.sealing import WrappedKey
 from e2d.archive.segments import Header, Records, Segment, read_segments
 from e2d.interfaces import BlockingReader, ISnapshotStore, ObjectMissing, StoreError
+from e2d.interfaces.progress import ShowProgress, no_progress
 from e2d.snapshots.reading.backup_store import BackupStore, reaching
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from e2d.snapshots.reading.protection import Warn, Weakness, examine, require_signature
@@ -87,6 +88,7 @@ class LogReader:
     :param warn: called with each security weakness of the segments that were decrypted.
     :param run_in_pool: processes the objects that `ahead` has downloaded. Without it,
         nothing is downloaded in advance.
+    :param progress: shows how far `replay` has come.
     """
 
     _store: ISnapshotStore
@@ -94,6 +96,8 @@ class LogReader:
     _allow_unsigned: bool = False
     _warn: Warn = lambda _subject, _weakness: None
     _run_in_pool: RunInPool | None = None
+    _progress: ShowProgress = no_progress
+    _show_revision: Callable[[int], None] = field(init=False)
     _ahead: CallsAhead[LogName, bytes | None] | None = field(default=None, init=False)
     _weaknesses: set[Weakness] = field(factory=set, init=False)
     _last_key: tuple[tuple[WrappedKey, ...], bytes] = field(
@@ -236,12 +240,15 @@ class LogReader:
         :raises StoreError: the store did not answer.
         """
         attempts = Counter[int]()  # at each revision: a backlog has many merges
-        while attempts[replay.revision] < _ATTEMPTS:
-            attempts[replay.revision] += 1
-            with suppress(ObjectMissing):
-                await self._follow(replay, folder)
-            if replay.revision == replay.target:
-                return
+        start = replay.revision
+        with self._progress("replaying the change log", replay.target - start) as show:
+            self._show_revision = lambda revision: show(revision - start)
+            while attempts[replay.revision] < _ATTEMPTS:
+                attempts[replay.revision] += 1
+                with suppress(ObjectMissing):
+                    await self._follow(replay, folder)
+                if replay.revision == replay.target:
+                    return
         missing = f"revision {replay.revision + 1} is not in the store"
         raise LogBroken(folder, replay.revision, missing)
 
@@ -303,6 +310,7 @@ class LogReader:
 
     def _apply_segment(self, replay: Replay, segment: Segment) -> None:
         replay.apply(segment, self.data_key(segment))
+        self._show_revision(replay.revision)
 
     async def _apply(self, replay: Replay, name: LogName) -> None:
         apply = partial(self._apply_segment, replay)

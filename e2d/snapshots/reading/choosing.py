@@ -35,6 +35,7 @@ from e2d.interfaces import (
     ObjectUnreadable,
     StoreError,
 )
+from e2d.interfaces.progress import ShowProgress, no_progress
 from e2d.model import SnapshotSource
 from e2d.model.store import SHARED_LOG
 from e2d.snapshots.reading.backup_store import BackupStore, StoredFile
@@ -181,6 +182,7 @@ class BackupChooser:
         that is known to have been changed is refused all the same.
     :param run_in_pool: runs work on local files, apart from the store's own threads.
     :param warn: called with each weakness of a chosen backup, and of its change log.
+    :param progress: shows the replay of a change log, which follows its snapshot.
     """
 
     store: ISnapshotStore
@@ -188,6 +190,7 @@ class BackupChooser:
     _allow_unsigned: bool = False
     _run_in_pool: RunInPool = field(default=_run_here, kw_only=True)
     _warn: Warn = field(factory=lambda: cache(log_weakness), kw_only=True)
+    _progress: ShowProgress = field(default=no_progress, kw_only=True)
 
     @property
     def _needs_signature(self) -> bool:
@@ -298,7 +301,12 @@ class BackupChooser:
     def log(self) -> LogReader:
         """A reader for the change logs, with the same keys."""
         return LogReader(
-            self.store, self.keys, self._allow_unsigned, self._warn, self._run_in_pool
+            self.store,
+            self.keys,
+            self._allow_unsigned,
+            self._warn,
+            self._run_in_pool,
+            self._progress,
         )
 
     async def choose(self, version: str | None) -> Backup:
