@@ -1,0 +1,1 @@
+"""The parts of ``growth.py``: the frame, and scenes with their tables of cases."""
