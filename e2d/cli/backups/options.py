@@ -141,9 +141,13 @@ def point_options(command: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def years_as_days(text: str) -> str:
-    """Rewrite a duration such as ``7y`` in days, never fewer than the calendar has."""
+    """
+    Rewrite a duration such as ``7y`` in days, never fewer than the calendar has.
+
+    ``1y6m`` stays invalid, since its writer does not mean minutes.
+    """
     return re.sub(
-        r"^([0-9]{1,3}(?:\.[0-9]{1,3})?)y",
+        r"^([0-9]{1,3}(?:\.[0-9]{1,3})?)y(?![0-9.]+m)",
         lambda years: f"{ceil(float(years[1]) * 365.25)}d",
         text,
     )

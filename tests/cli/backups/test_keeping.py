@@ -63,7 +63,7 @@ class RequestTests(SynchronousTestCase):
     def test_bad_input(self):
         """It is refused before any configuration is read."""
         names = ("", "deadbeef", "latest", "original", "a.db", "a/b", "1st", "a" * 64)
-        spans = ("", "7", "-1d", "y", "999y", "7years", "1y-1d", "6m")
+        spans = ("", "7", "-1d", "y", "999y", "7years", "1y-1d", "6m", "1y6m", "6m15d")
         for command, words in (
             *((save, [f"--name={name}"]) for name in (*names, "a\n", "é")),
             *((save, [f"--keep={span}"]) for span in spans),

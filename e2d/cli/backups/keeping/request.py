@@ -30,7 +30,7 @@ def parse_keep(_context: object, _option: object, text: str | None) -> float | N
     """Read how long to keep a snapshot, in seconds, as a callback of an option."""
     if text is None or text == "forever":
         return inf if text else None
-    if re.fullmatch(r"[0-9.]+m", text):
+    if "m" in text.partition("h")[0]:  # only 1h30m plainly means minutes
         raise click.BadParameter("m means minutes, not months: give hours or days")
     try:
         if (seconds := parse_duration(years_as_days(text))) >= 0:
