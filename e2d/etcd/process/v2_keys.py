@@ -52,15 +52,20 @@ def takeover_problem(data_dir: str, flags: Sequence[str]) -> ChildProblem | None
         if gives_up_v2_keys(flags) or not _may_have_v2(data_dir):
             return None
         found = _sign_of_keys(Path(data_dir, "member"))
-    except (OSError, WalError, ValueError, RecursionError):
-        return None  # the data is damaged, and etcd's own error says more
+    except (OSError, WalError, ValueError, RecursionError) as error:
+        return version_problem(
+            "e2d cannot check whether the data has keys in etcd's v2 API:"
+            f" {printable(str(error))}",
+            "make sure that e2d may read all of the data, or run the former etcd once"
+            " with --snapshot-count=1: see `e2d explain E2D-H22`",
+        )
     if found is None:
         return None
     return version_problem(
         f"the data has keys in etcd's v2 API ({found}), which e2d would neither serve"
         " nor back up",
-        "give the data back to the etcd that ran on it, move the application of those"
-        " keys to the v3 API, and delete them: see `e2d explain E2D-H22`",
+        "under the former etcd, move the application of those keys to the v3 API, and"
+        " delete them: see `e2d explain E2D-H22`",
     )
 
 

@@ -3,6 +3,7 @@
 import subprocess
 from http.client import HTTPConnection
 
+from e2d.etcd.data import membership
 from e2d.etcd.data.line import record_line
 from e2d.etcd.process.v2_keys import takeover_problem
 from tests.harness.etcd.bare import BareEtcd, binary
@@ -126,6 +127,14 @@ class ReplayTests(V2Case):
         self.start()
         self.v2("DELETE", "a/b")
         self.assertEqual(self.problem(), "")
+
+    def test_unreadable(self):
+        """A check that could not be made has not passed."""
+        self.prepare("3.5")
+        self.v2("PUT", "a?value=1")
+        self.plain.kill()
+        self.patch(membership, "_MAXIMUM_CHANGES", 1)
+        self.assertRegex(self.problem(), "cannot check .* too many membership changes")
 
     @long
     def test_large_raft_snapshot(self):

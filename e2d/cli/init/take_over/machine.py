@@ -102,9 +102,7 @@ class Machine:
             )
         # The daemon's own check, which also finds keys that the v2 API does not show.
         if problem := takeover_problem(data, list(self._flags.values())):
-            self._result.refusals.append(
-                f"{problem.message}: delete them as `e2d explain E2D-H22` describes"
-            )
+            self._result.refusals.append(f"{problem.message}: {problem.remedy}")
         usual = filter(os.path.exists, (SERVICE_DATA, os.path.dirname(SERVICE_DATA)))
         has_own_disk = os.stat(data).st_dev not in {os.stat(p).st_dev for p in usual}
         if has_own_disk and not f"{data}/".startswith(CLOSED_TO_SERVICE):
