@@ -1,5 +1,5 @@
 """
-The *mark* beside a snapshot that a person has saved, named or kept.
+The *mark* beside a snapshot that an operator has saved, named or kept.
 
 A mark is a signed JSON object of its own, since it changes later, and a copy never
 reads a manifest twice.
@@ -60,7 +60,7 @@ _LONGEST_STEP = timedelta(days=2)
 @frozen(kw_only=True)
 class Mark:
     """
-    What a person has asked for one snapshot.
+    What an operator has asked for one snapshot.
 
     :param is_saved: whether ``e2d snapshot save`` took the snapshot, and not e2d.
     :param until: the end of the keep, or `FOREVER`; None leaves it to the retention.
@@ -211,8 +211,12 @@ class MarkCheck:
     _keys: Callable[[], SnapshotKeys] = SnapshotKeys
     _run_in_pool: RunInPool | None = None
 
-    async def doubt(self, mark: Mark) -> str | None:
-        """Why a mark is not to be believed; None if it is whole, and signed enough."""
+    async def doubt(self, mark: Mark, *, needs_keys: bool = False) -> str | None:
+        """
+        Why a mark is not to be believed; None if it is whole, and signed enough.
+
+        :param needs_keys: whether a missing key file is an error, rather than a doubt.
+        """
         if mark.damage or self._run_in_pool is None:
             return mark.damage
         keys = await self._run_in_pool(self._keys)
@@ -222,6 +226,8 @@ class MarkCheck:
                     lambda: require_signature(mark.document, mark.wrapped, keys)
                 )
         except ArchiveError:
+            if keys.lacks_signer and needs_keys:
+                raise keys.missing[0] from None
             return "no key of this node has signed it"
         return None
 

@@ -21,6 +21,7 @@ from e2d.interfaces import JobFailed, StoreError
 from e2d.snapshots.reading.drill_marks import MARKS_PATH, with_mark
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from e2d.snapshots.reading.marks import FOREVER, Mark
+from e2d.snapshots.restoring.drill import history
 from e2d.snapshots.restoring.drill.history import DrillRecorder
 from e2d.snapshots.stores import listing
 from e2d.snapshots.writing.retention import make_pruner
@@ -131,11 +132,11 @@ class TableTests(Case):
         self.assertEqual([each["version"] for each in self.documents()], staying)
 
     def test_marks(self) -> None:
-        """A keep does not make a snapshot a person's. A damaged mark tells nothing."""
+        """A keep does not change who saved. A damaged mark tells nothing."""
         self.mark(1, is_saved=True, name="before", until=FOREVER)
         self.mark(2, until=FOREVER)
         self.store.content[self.names[3].mark] = b"{"
-        self.assertEqual(self.column("BY")[:4], ["e2d", "person", "e2d", "?"])
+        self.assertEqual(self.column("BY")[:4], ["e2d", "operator", "e2d", "?"])
         self.assertEqual(self.column("NAME")[:3], ["-", "before", "-"])
         self.assertRegex(self.column("KEPT BY")[3], "^damaged")
         saved = self.documents()[1]
@@ -203,6 +204,17 @@ class TableTests(Case):
         self.store.refused["read"] = StoreError("denied")
         self.assertEqual(self.column("KEPT BY") + self.column("DRILL"), ["?"] * 14)
 
+    def test_without_keys(self) -> None:
+        """Only the keys tell whether an unsigned mark keeps its snapshot."""
+        self.mark(3)
+        self.mark(4)
+        with open(self.path, "w") as file:
+            keys = "signingKeyFile: /nonexistent/key, retention:"
+            file.write(CONFIGURATION.replace("retention:", keys))
+        self.assertEqual(self.column("KEPT BY")[2:4], ["nothing: expired", "?"])
+        warning = self.run_command(snapshots.list_snapshots).stderr
+        self.assertRegex(warning, "not known: .*/nonexistent/key")
+
 
 class DrillsTests(Case):
     """``e2d snapshot drills``."""
@@ -241,14 +253,32 @@ class DrillsTests(Case):
             self.assertIsInstance(done.exception, ArchiveError)
         self.assertRegex(
             self.run_command(drills.drills).stdout,
-            f"FAILED .* person .*{self.names[-1].version}: its manifest is damaged.*\n"
-            f".*FAILED +{self.names[2].version} +person .*\n2 drills",
+            f"FAILED .* operator .*{self.names[-1].version}: its manifest is damaged"
+            f".*\n.*FAILED +{self.names[2].version} +operator .*\n2 drills",
         )
 
     def test_none(self) -> None:
         """The output says so, and how to run one."""
         done = self.run_command(drills.drills)
         self.assertRegex(done.output, "(?s)^0 drills.*verify --drill")
+
+    def test_full_day(self) -> None:
+        """The sum does not look complete once a day's results were dropped."""
+        self.patch(history, "_MAX_A_DAY", 2)
+        self.failed(self.names[0])
+        self.assertIn("\n1 drill since", self.run_command(drills.drills).stdout)
+        for minutes in (1, 2):
+            self.failed(self.names[0], minutes=minutes)
+        done = self.run_command(drills.drills)
+        self.assertIn("\nat least 2 drills since", done.stdout)
+        self.assertIn("only the first 2 failures of 2026-01-01", done.stderr)
+        self.assertNotIn("only", self.run_command(drills.drills, "--since=9d").stderr)
+
+    def test_years_and_months(self) -> None:
+        """``1y6m`` is not taken for a year and six minutes."""
+        done = CliRunner().invoke(drills.drills, ["--since=1y6m"])
+        self.assertEqual(done.exit_code, 2)
+        self.assertIn("--since", done.stderr.splitlines()[-1])
 
     def test_damaged(self) -> None:
         """The other drills are listed, with a warning."""

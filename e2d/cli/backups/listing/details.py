@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from contextlib import suppress
 from datetime import timedelta
 from typing import TYPE_CHECKING
 
@@ -19,7 +18,7 @@ from e2d.snapshots.restoring.drill.history import PastDrill, past_drills
 if TYPE_CHECKING:
     from e2d.snapshots.writing.pruning import Pruner
 
-WHO = {True: "person", False: "e2d", None: "?"}
+WHO = {True: "operator", False: "e2d", None: "?"}
 """The word in a table for whether something was done by hand."""
 
 KEEP = "keep"
@@ -49,7 +48,7 @@ class Details:
 
     @property
     def by_hand(self) -> bool | None:
-        """Whether a person has saved the snapshot; None if its mark is unreadable."""
+        """Whether an operator saved the snapshot; None if its mark is unreadable."""
         if self.mark is None:
             return None if self.stored.is_marked else False
         return None if self.mark.damage else self.mark.is_saved
@@ -81,7 +80,7 @@ class DetailReader:
         except StoreError as error:
             self.problem = self.problem or error
             return [evolve(details, kept_by=None) for details in found.values()]
-        return [evolve(found[name], kept_by=reasons[name]) for name in found]
+        return [evolve(found[name], kept_by=reasons.get(name)) for name in found]
 
     async def _add_drills(self, found: dict[SnapshotName, Details]) -> None:
         oldest = min(found, key=lambda name: name.taken_at)
@@ -96,7 +95,7 @@ class DetailReader:
     async def _reasons(
         self, found: dict[SnapshotName, Details]
     ) -> dict[SnapshotName, list[str]]:
-        """Why each snapshot stays, by the steps of `Pruner.prune`."""
+        """Why each snapshot stays, if that is known, by the steps of `Pruner.prune`."""
         folder = max(found).folder
         if self._outline.has_later(folder.lineage, folder.generation):
             reasons = {name: ["old generation"] for name in found}
@@ -107,16 +106,20 @@ class DetailReader:
             mark = details.mark
             if mark and mark.is_in_force(others):
                 reasons[name].insert(0, KEEP)
-            elif mark and await self._is_in_doubt(mark, is_kept=bool(reasons[name])):
-                reasons[name].insert(0, "damaged or unsigned mark")
+            elif mark:
+                try:
+                    if await self._is_in_doubt(mark, is_kept=bool(reasons[name])):
+                        reasons[name].insert(0, "damaged or unsigned mark")
+                except StoreError as error:
+                    self.problem = self.problem or error
+                    del reasons[name]
         return reasons
 
     async def _is_in_doubt(self, mark: Mark, *, is_kept: bool) -> bool:
         """Check a signature only where it matters: that takes keys, and time."""
-        if not is_kept:
-            with suppress(StoreError):  # the list needs no keys
-                return await self._pruner.marks.doubt(mark) is not None
-        return mark.damage is not None
+        if is_kept:
+            return mark.damage is not None
+        return await self._pruner.marks.doubt(mark, needs_keys=True) is not None
 
     async def _retained(
         self, found: dict[SnapshotName, Details]

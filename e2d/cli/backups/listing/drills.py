@@ -52,7 +52,8 @@ def drills(config: str | None, since: str, *, as_json: bool) -> None:
         listed = _documents(clusters)
         print_json({"since": start.isoformat(), "drills": listed, "unread": unread})
     else:
-        print_lines([*_tables(clusters), _summary(clusters, start)])
+        summary = _summary(clusters, start, is_complete=not unread)
+        print_lines([*_tables(clusters), summary])
     for problem in unread:
         click.echo(printable(f"warning: drills are left out: {problem}"), err=True)
     if not (clusters or as_json):
@@ -113,9 +114,10 @@ def _cells(drill: PastDrill) -> list[str]:
     return list(map(printable, cells))
 
 
-def _summary(clusters: _Clusters, since: datetime) -> Line:
+def _summary(clusters: _Clusters, since: datetime, *, is_complete: bool) -> Line:
     results = [drill.passed for found in clusters.values() for drill in found]
+    count = format_count(len(results), "drill")
     return Line(
-        f"{format_count(len(results), 'drill')} since {format_time(since)}:"
+        f"{'' if is_complete else 'at least '}{count} since {format_time(since)}:"
         f" {results.count(True)} passed, {results.count(False)} failed"
     )

@@ -10,7 +10,7 @@ that end together on different machines can lose a line. No restore reads the hi
 from __future__ import annotations
 
 import json
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Callable
 from contextlib import closing, suppress
 from datetime import datetime
@@ -56,7 +56,7 @@ class PastDrill:
     A drill that has passed or failed.
 
     :param version: the snapshot; None if a drill has failed without naming one.
-    :param by_hand: whether a person ran it; None if only its pass is known.
+    :param by_hand: whether an operator ran it; None if only its pass is known.
     :param node: the member or the machine that ran it.
     :param of_copy: whether it tested the backup in ``snapshot.copy.file``.
     :param revision: the revision that a passed drill has restored.
@@ -214,6 +214,13 @@ async def past_drills(
             drills += filter(None, found)
             if damaged := found.count(None):
                 unread.append(f"{path} has {format_count(damaged, 'damaged line')}")
+    days = Counter((drill.at.date(), drill.passed) for drill in drills)
+    unread += [
+        f"only the first {count} {'passes' if passed else 'failures'} of {day} were"
+        " recorded"
+        for (day, passed), count in days.items()
+        if count >= _MAX_A_DAY and day >= since.date()
+    ]
     known = {(drill.version, drill.at) for drill in drills}
     try:
         drills += [

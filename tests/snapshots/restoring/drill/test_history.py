@@ -129,8 +129,8 @@ class RecordTests(SynchronousTestCase):
 
     @slow
     def test_bounded(self) -> None:
-        """A day has fifty failures at most, and the next day has its own."""
+        """A day has fifty failures at most, which is said. The next has its own."""
         for minute in range(60):
             self.add("again", minutes=minute)
         self.add("next", days=1)
-        self.assertEqual(self.problems(), (["again"] * 50 + ["next"], 0))
+        self.assertEqual(self.problems(), (["again"] * 50 + ["next"], 1))
