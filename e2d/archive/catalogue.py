@@ -43,7 +43,7 @@ class StoredSnapshot:
         revision in the name may be lower.
     :param is_damaged: whether the manifest is invalid, or states another size; None if
         the manifest was not read.
-    :param is_marked: whether a mark is listed: a person has saved or kept the snapshot.
+    :param is_marked: whether the snapshot has a mark, from being saved or kept.
     :param is_encrypted: None unless the manifest was read, and is valid.
     :param verified_at: when a drill passed, if the manifest says so, as up to e2d 1.2.
     """

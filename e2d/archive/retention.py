@@ -58,7 +58,7 @@ class RetentionPolicy:
     So a month of downtime, or a step of the clock, counts as one period at most.
 
     :param last: how many of the newest backups are kept. Marked ones are counted apart,
-        so that e2d's own do not push out one that a person has saved.
+        so that e2d's own do not push out one that an operator has saved.
     :param hourly: for how many hours the newest backup of the hour is kept.
     :param daily: for how many days the newest backup of the day is kept.
     :param weekly: for how many weeks the newest backup of the week is kept.

@@ -292,7 +292,7 @@ class MassDelete:
     keys_left: int
 
     def is_recent(self, now: datetime) -> bool:
-        """Whether it is still shown. The clock that gave its time may be ahead."""
+        """Whether the notice is still shown. Its writer's clock may be ahead."""
         return abs(now - self.at) < SHOWN_FOR
 
 

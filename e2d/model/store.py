@@ -18,7 +18,7 @@ from e2d.model.recovery import RestoreOffer, RestoreProposal, SnapshotSource
 SNAPSHOT_SUFFIX = ".snap"
 MANIFEST_SUFFIX = ".json"
 MARK_SUFFIX = ".bookmark"
-"""It sorts first: e2d 1.6 expects a snapshot right after its manifest in a listing."""
+"""A mark sorts first, since e2d 1.6 expects a snapshot right after its manifest."""
 
 TIME_FORMAT = "%Y%m%dT%H%M%SZ"
 _FOLDER = re.compile(r"([0-9a-f]{16})/([0-9]{6})-([0-9a-f]{16})")
@@ -431,7 +431,7 @@ class SnapshotName:
 
     @property
     def mark(self) -> str:
-        """The name of the store object that says that a person wants this backup."""
+        """The name of the store object that says that an operator wants this backup."""
         return f"{self}{MARK_SUFFIX}"
 
     @classmethod

@@ -21,7 +21,7 @@ from e2d.model import Address
 from e2d.pki.certificates import certificates_in
 from e2d.status.text import format_time, printable
 
-_COPY = "cp -r --backup=numbered"
+COPY = "cp -r --backup=numbered"
 _VERIFY = "e2d snapshot verify -c node/e2d.yaml"
 _CONTAINERS = "docs/guide/setup/containers.rst"
 
@@ -136,7 +136,7 @@ def _machine_steps(node: Path, configuration: Configuration) -> Iterator[str]:
         yield "2. Run as root:"
     else:
         yield "2. Run as root, on ONE machine (`e2d scale 3` says how to add more):"
-    yield pasted(_COPY, f"{node}/.", SERVICE_DIRECTORY)
+    yield pasted(COPY, f"{node}/.", SERVICE_DIRECTORY)
     unit = ["e2d-agent"] if configuration.is_agent else ["--no-block", "e2d"]
     yield pasted("systemctl enable --now", *unit)
     yield "   Or, without the service:"
@@ -221,7 +221,7 @@ escrow.key  Decrypts the backups without the CA's key. No node needs it.
 def about_backups(configuration: Configuration) -> str:
     """The part of a cluster's ``keep/README`` on testing and restoring the backups."""
     start = f"""copy node/ to each new machine, and run there:
-{pasted(_COPY, "node/.", SERVICE_DIRECTORY)}
+{pasted(COPY, "node/.", SERVICE_DIRECTORY)}
 {pasted("systemctl enable --now --no-block", "e2d")}"""
     if in_image():
         start = f"and start new containers with node/ at {SERVICE_DIRECTORY}."

@@ -175,8 +175,8 @@ class Retention:
         old=1,
         shared=Shared.YES,
         cautious=Cautious.LONGER,
-        about="How many of the newest snapshots are kept. Those that a person has saved"
-        " or kept are counted apart from e2d's own.",
+        about="How many of the newest snapshots are kept. Those that an operator has"
+        " saved or kept are counted apart from e2d's own.",
     )
     hourly: int = key(
         "snapshot.retention.hourly",

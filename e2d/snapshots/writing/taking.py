@@ -467,7 +467,7 @@ class SnapshotTaker:
 
         :param state: what `read_state` has just returned.
         :param progress: called with the number of bytes that etcd has sent so far.
-        :param mark_for: returns the mark of a snapshot that a person has asked for.
+        :param mark_for: returns the mark of a snapshot that an operator has asked for.
         :raises SnapshotFailed: it failed, or a restore would not find it.
         """
         if self._is_exclusive:

@@ -9,7 +9,7 @@ from attrs import frozen
 
 from e2d.advice import quoted
 from e2d.cli.etcdctl import default_etcdctl
-from e2d.cli.init.instructions import pasted, wrapped
+from e2d.cli.init.instructions import COPY, pasted, wrapped
 from e2d.cli.init.take_over.machine import access_commands
 from e2d.config import Configuration
 from e2d.config.portable import SERVICE_DIRECTORY
@@ -17,7 +17,6 @@ from e2d.etcd.client.access import client_tls
 from e2d.support.files import database_in
 
 _FILE = f"{SERVICE_DIRECTORY}/e2d.yaml"
-_COPY = "cp -r --backup=numbered"
 _OWN_KEYS = pasted("chown -R", "e2d:", f"{SERVICE_DIRECTORY}/pki")
 _DRILL = pasted("e2d snapshot verify -c node/e2d.yaml --drill")
 _OF_AGENT = """\
@@ -105,7 +104,7 @@ class Handover:
         readable = f"runuser -u e2d -- cat {quoted(*needed)} >/dev/null"
         return [
             text,
-            pasted(_COPY, f"{node}/.", SERVICE_DIRECTORY),
+            pasted(COPY, f"{node}/.", SERVICE_DIRECTORY),
             _OWN_KEYS,
             *map(pasted, access),
             *([pasted(readable)] if needed else []),
@@ -176,7 +175,7 @@ To test the backups:
 If all machines are lost, do not run `e2d init` again. Copy node/ to each new
 machine, correct the addresses in node/e2d.yaml, and run there:
 {pasted("sed -i '/observe: true/d'", "node/e2d.yaml")}
-{pasted(_COPY, "node/.", SERVICE_DIRECTORY)}
+{pasted(COPY, "node/.", SERVICE_DIRECTORY)}
 {_OWN_KEYS}
 {_START}
 They restore the cluster, or `e2d status` says what they need.
