@@ -2,6 +2,7 @@
 
 from attrs import evolve
 
+from twisted.logger import capturedLogs, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.archive.retention import RetentionPolicy
@@ -13,6 +14,7 @@ from e2d.snapshots.stores.listing import first_snapshots
 from e2d.snapshots.writing.pruning import Pruner
 from e2d.snapshots.writing.vanished.kept import KeptCheck
 from tests.archive.snapshot_names import FOLDER
+from tests.options import slow
 from tests.snapshots.crowded import old_backup
 from tests.snapshots.writing.changes.logged import result
 from tests.snapshots.writing.troubled import Troubled, objects_of
@@ -78,6 +80,32 @@ class KeptTests(SynchronousTestCase):
         self.store.unreadable = {f"{FOLDER}/pruned.json"}
         self.release()
         self.assertIsNone(self.loss())
+
+    def warnings(self):
+        """What two comparisons log."""
+        with capturedLogs() as events:
+            self.assertEqual([self.loss(), self.loss()], [None, None])
+        return list(map(formatEvent, events))
+
+    def test_many_kept(self):
+        """The log says once that the inventory has room only for a sample."""
+        for number in range(3, 50):
+            self.own = old_backup(FOLDER, number, 99)
+            self.store.content |= objects_of([self.own])
+            self.mark(FOREVER)
+        self.assertEqual(self.warnings(), [])
+        self.own = old_backup(FOLDER, 2, 9)
+        self.mark(FOREVER)
+        (warning,) = self.warnings()
+        self.assertIn("only 48 of the 49", warning)
+
+    @slow
+    def test_long_generation(self):
+        """The log says once that an earlier generation is not listed whole."""
+        names = [old_backup(FOLDER, number, 1500) for number in range(3, 1500)]
+        self.store.content |= objects_of(names)
+        (warning,) = self.warnings()
+        self.assertIn("first 900 snapshots", warning)
 
     def test_largest(self):
         """The fullest inventory fits into its key."""

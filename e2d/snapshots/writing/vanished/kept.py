@@ -9,13 +9,15 @@ from __future__ import annotations
 
 from attrs import define, field
 
+from twisted.logger import Logger
+
 from e2d.archive.catalogue import Catalogue
 from e2d.archive.names import SnapshotName
 from e2d.cluster.backups.inventory import Inventory
 from e2d.interfaces import ISnapshotStore
 from e2d.snapshots.reading.marks import read_marks_of
 from e2d.snapshots.reading.outline import catalogue_in
-from e2d.snapshots.stores.listing import first_snapshots
+from e2d.snapshots.stores.listing import MAX_CHECKED, first_snapshots
 from e2d.snapshots.writing.pruning import is_whole, pruned_by_command
 
 
@@ -25,10 +27,12 @@ class KeptCheck:
     Compares the inventory's kept snapshots with the store.
 
     :ivar _names: those of the last look, to ask for one that a listing lacks.
+    :ivar _limits: why the last look did not cover all kept snapshots.
     """
 
     _store: ISnapshotStore
     _names: set[SnapshotName] = field(factory=set, init=False)
+    _limits: list[str] = field(factory=list, init=False)
 
     async def compare(self, old: Inventory, own: Catalogue) -> Inventory:
         """
@@ -38,11 +42,19 @@ class KeptCheck:
         :raises StoreError: the store did not answer.
         """
         listings = {old.folder: own}
+        limits = []
         if old.folder.generation > 1:
             whole = await catalogue_in(self._store)
             for folder in whole.seen.union(whole.folders):
                 if folder.lineage == old.folder.lineage and folder < old.folder:
-                    listings[folder], _ = await first_snapshots(self._store, folder)
+                    listings[folder], is_all = await first_snapshots(
+                        self._store, folder
+                    )
+                    if not is_all:
+                        limits.append(
+                            f"only the first {MAX_CHECKED} snapshots of generation"
+                            f" {folder.generation} are listed"
+                        )
         listed = {one.name for page in listings.values() for one in page.snapshots}
         names = self._names.union(*(page.marks for page in listings.values()))
         kept, released = set(), set()
@@ -57,4 +69,14 @@ class KeptCheck:
         lost = set(old.kept).difference(versions, released)
         for folder in listings if lost else ():
             lost.difference_update(await pruned_by_command(self._store, folder))
-        return old.with_kept(versions, lost)
+        new = old.with_kept(versions, lost)
+        if not lost and len(new.kept) < len(kept):
+            limits.append(f"only {len(new.kept)} of the {len(kept)} are checked")
+        self._log(sorted(limits))
+        return new
+
+    def _log(self, limits: list[str]) -> None:
+        if limits and limits != self._limits:
+            why = "; ".join(limits)
+            Logger().warn("A kept snapshot may vanish unnoticed: {why}", why=why)
+        self._limits = limits
