@@ -17,6 +17,7 @@ from e2d.interfaces import (
     IUpload,
     ObjectMissing,
     ObjectPage,
+    ObjectUnreadable,
     StoredObject,
     StoreError,
 )
@@ -32,6 +33,7 @@ class MemorySnapshotStore:
 
     :ivar refusal: raised by every call, unless it is None.
     :ivar refused: errors of single calls by their names, such as ``remove``.
+    :ivar archived: the names of objects that are listed, but cannot be read.
     :ivar held: every call waits for it, unless it is None.
     :ivar delays: return what single calls wait for, by their names.
     :ivar calls: the names of all calls, in order.
@@ -42,6 +44,7 @@ class MemorySnapshotStore:
     content: dict[str, bytes] = field(factory=dict)
     refusal: StoreError | None = None
     refused: dict[str, StoreError] = field(factory=dict)
+    archived: set[str] = field(factory=set, kw_only=True)
     held: Deferred[None] | None = None
     delays: dict[str, Callable[[], Deferred[None]]] = field(factory=dict)
     calls: list[str] = field(factory=list)
@@ -66,6 +69,8 @@ class MemorySnapshotStore:
     async def read[T](self, name: str, consume: Callable[[BlockingReader], T]) -> T:
         """See `ISnapshotStore.read`."""
         await self.answering("read")
+        if name in self.archived:
+            raise ObjectUnreadable(f"{name} is archived")
         if name not in self.content:
             raise ObjectMissing(f"{name}: there is no such object")
         return consume(BytesIO(self.content[name]))

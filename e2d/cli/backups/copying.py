@@ -165,6 +165,8 @@ async def _copy_one(
                 is_new = await copy_alone(transfers, name)
         except ArchiveError as error:
             raise error.about(name.version) from None
+    for warning in transfers.warnings:
+        echo(Advice("warning: ", warning), err=True)
     url = transfers.target.url
     document = snapshot_document(name, manifest.stored_bytes) | {
         "revision": manifest.revision,

@@ -116,7 +116,6 @@ class CopyRun:
     prune: Callable[[SnapshotName], Awaitable[None]] | None = None
     _progress: ProgressBar = lambda _total: nullcontext(lambda _done: None)
     problems: list[Problem] = field(factory=list, init=False)
-    warnings: list[Problem] = field(factory=list, init=False)
     folders: list[FolderCopy] = field(factory=list, init=False)
     advanced: dict[ClusterFolder, ClusterHeartbeat] = field(factory=dict, init=False)
     kept: list[SnapshotName] = field(factory=list, init=False)
@@ -127,6 +126,11 @@ class CopyRun:
     def __attrs_post_init__(self) -> None:
         self._source = _Side(self.transfers.source)
         self._target = _Side(self.transfers.target)
+
+    @property
+    def warnings(self) -> list[Problem]:
+        """What the operator should know, although nothing has failed."""
+        return self.transfers.warnings
 
     async def run(self) -> None:
         """
@@ -170,7 +174,9 @@ class CopyRun:
 
     async def _copy(self) -> None:
         # First, since the target is pruned even after a failure.
-        kept = await update_marks(self.transfers, self._source.folders)
+        kept = await update_marks(
+            self.transfers, self._source.folders, self._target.folders
+        )
         claims = sorted(filter(self._is_due_claim, self._source.sizes))
         for name in filter(FOUNDING_CLAIM.fullmatch, claims):
             await self._copy_claim(name)
@@ -199,8 +205,7 @@ class CopyRun:
             self.kept.append(name)
         except (ArchiveError, ObjectMissing, ObjectUnreadable) as error:
             # No failure: that would keep the target from ever being pruned.
-            text = f"{self._source.store.url}: {name} was not copied: {error}"
-            self.warnings.append(Problem(text))
+            self.transfers.warn(f"{name} was not copied: {error}")
 
     def _is_behind(self, folder: ClusterFolder) -> bool:
         return _is_later(self._source.beats.get(folder), self._target.beats.get(folder))
@@ -225,9 +230,7 @@ class CopyRun:
     async def _copy_claim(self, name: str) -> None:
         content = await read_document(self._source.store, name)
         if not (claim := _claim_in(content)):
-            self.warnings.append(
-                Problem(f"{self._source.store.url}: {name} is damaged")
-            )
+            self.transfers.warn(f"{name} is damaged")
         elif not await self._target.store.create(name, content):
             held = _claim_in(await read_document(self._target.store, name))
             withdraws = claim.get("withdrawn") and not held.get("withdrawn")

@@ -39,6 +39,7 @@ async def copy_alone(transfers: Transfers, name: SnapshotName) -> bool:
     target = transfers.target
     if (await catalogue_in(target)).with_heartbeat:
         raise StoreError(IN_USE.format(target.url))
+    await exists(transfers.source, name.mark)  # refuses one that is unreadable
     held = await _intact_manifest(transfers, name)
     if held and held != await read_document(transfers.source, name.manifest):
         # To overwrite it could destroy it, and to leave it would hide the old key.

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
 from contextlib import suppress
 
 from e2d.archive.errors import ArchiveError
 from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.interfaces import ObjectMissing, ObjectUnreadable
 from e2d.snapshots.reading.marks import Mark, read_mark
-from e2d.snapshots.stores.listing import first_snapshots, listed_as
+from e2d.snapshots.stores.listing import MAX_CHECKED, first_snapshots, listed_as
 from e2d.snapshots.stores.objects import read_document
 from e2d.snapshots.writing.copy.transfers import (
     Transfers,
@@ -17,6 +17,9 @@ from e2d.snapshots.writing.copy.transfers import (
     snapshot_check,
 )
 from e2d.support.services import for_each
+
+_STAND_IN = b"e2d could not read this mark in the store that it copied.\n"
+"""Written in place of an unreadable mark. As any invalid mark, it keeps a snapshot."""
 
 
 async def copy_snapshot(
@@ -45,11 +48,14 @@ async def copy_snapshot(
 
 
 async def update_marks(
-    transfers: Transfers, folders: Iterable[ClusterFolder]
+    transfers: Transfers,
+    folders: Iterable[ClusterFolder],
+    known: Container[ClusterFolder],
 ) -> list[SnapshotName]:
     """
     Give the target's snapshots the marks that they have in the source by now.
 
+    :param known: the folders that the target has.
     :return: the kept snapshots that the target lacks.
     :raises StoreError: a store failed.
     """
@@ -57,7 +63,13 @@ async def update_marks(
     listed: list[SnapshotName] = []
     lacking = []
     for folder in folders:
-        first, _is_all = await first_snapshots(transfers.source, folder)
+        first, is_all = await first_snapshots(transfers.source, folder)
+        if not is_all and folder in known:
+            transfers.warn(
+                f"only the first {MAX_CHECKED} snapshots of generation"
+                f" {folder.generation} were checked for marks that have changed since"
+                " they were copied"
+            )
         snapshots = first.snapshots
         listed += [stored.name for stored in snapshots]
         marked += [stored.name for stored in snapshots if stored.is_marked]
@@ -77,10 +89,18 @@ async def update_marks(
 async def _copy_mark(transfers: Transfers, name: SnapshotName) -> None:
     try:
         content = await read_document(transfers.source, name.mark)
-    except (ObjectMissing, ObjectUnreadable):
+        mark = Mark.decode(name, content)
+    except ObjectMissing:
         return
+    except ObjectUnreadable as error:
+        content, mark = _STAND_IN, Mark(snapshot=name, damage=str(error))
+    if mark.damage:
+        transfers.warn(
+            f"snapshot {name.version} is kept, since its mark cannot be read:"
+            f" {mark.damage}"
+        )
     held = await read_mark(transfers.target, name)
-    if held is None or _replaces(Mark.decode(name, content), held):
+    if held is None or _replaces(mark, held):
         await transfers.write(name.mark, content, replace=held is not None)
 
 

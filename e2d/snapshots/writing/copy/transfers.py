@@ -12,6 +12,7 @@ from twisted.internet.defer import Deferred, DeferredSemaphore
 from twisted.internet.interfaces import IReactorFromThreads
 from twisted.internet.threads import blockingCallFromThread
 
+from e2d.advice.problem import Problem
 from e2d.archive.change_log import LogName
 from e2d.archive.errors import ArchiveError
 from e2d.archive.manifest import Manifest
@@ -86,6 +87,7 @@ class Transfers:
         the version that the source has. Such an object counts as damaged.
     :param limit: wraps an upload to limit its rate.
     :ivar progress: called with ``read_bytes``, the number of bytes read so far.
+    :ivar warnings: what the operator should know, although copying goes on.
     """
 
     source: ISnapshotStore
@@ -96,6 +98,7 @@ class Transfers:
     limit: Callable[[IUpload], IUpload] = lambda upload: upload
     progress: Callable[[int], None] = lambda _done: None
     read_bytes: int = field(default=0, init=False)
+    warnings: list[Problem] = field(factory=list, init=False)
     _reads: DeferredSemaphore = field(init=False)
     _streams: DeferredSemaphore = field(init=False)
     _aborts: list[Deferred[None]] = field(factory=list, init=False)
@@ -190,6 +193,10 @@ class Transfers:
         """Wait until the unfinished uploads of a copy between stores are removed."""
         while self._aborts:
             await self._aborts.pop()
+
+    def warn(self, text: str) -> None:
+        """Add a remark about the source store to ``warnings``."""
+        self.warnings.append(Problem(f"{self.source.url}: {text}"))
 
     def _count(self, content: bytes) -> None:
         self.read_bytes += len(content)

@@ -69,6 +69,22 @@ class MarkTests(SynchronousTestCase):
         self.assertTrue(self.go_on())
         self.assertEqual(self.world.target.content[self.own.mark], content)
 
+    def test_unreadable(self):
+        """Nobody knows whether such a mark keeps the snapshot, so the copy keeps it."""
+        for is_new in (False, True):
+            self.setUp()
+            if is_new:
+                self.world.target.content.clear()
+            self.mark(FOREVER, 1)
+            self.world.store.archived.add(self.own.mark)
+            (warning,) = self.world.copy().warnings
+            self.assertIn(f"{self.own.version} is kept", warning.text)
+            self.assertTrue(self.go_on())
+            self.world.store.archived.clear()
+            self.mark(None, 2)
+            self.assertEqual(self.world.copy().warnings, [])
+            self.assertFalse(self.go_on())
+
     def test_way_back(self):
         """A store that has lost the snapshot gets it back with its mark."""
         content = self.mark(FOREVER, 1)

@@ -259,7 +259,7 @@ class RetentionTests(Case):
 
     @slow
     def test_years_without_removals(self) -> None:
-        """Old objects in both stores add no requests."""
+        """Old objects in both stores add no requests, and the limit is named."""
         self.target.refused["remove"] = RemovalDenied("denied")
         self.world.copy()
         first = self.world.saving.names()[0]
@@ -272,7 +272,8 @@ class RetentionTests(Case):
             self.target.content.update(old)
             self.target.calls.clear()
             run = self.world.copy(source, prune=self.prune)
-            self.assertEqual((run.problems, len(run.warnings)), ([], 1))
+            self.assertEqual((run.problems, len(run.warnings)), ([], 2))
+            self.assertIn("first 900 snapshots", run.warnings[0].text)
             costs.append(len(source.calls + self.target.calls))
         self.assertEqual(costs[0], costs[1])
 

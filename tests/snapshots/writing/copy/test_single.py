@@ -48,6 +48,12 @@ class SingleTests(SynchronousTestCase):
         self.assertFalse(self.copy())
         self.assert_copied(self.name.mark)
 
+    def test_unreadable_mark(self) -> None:
+        """The snapshot is not copied without its name and its keep."""
+        self.world.store.archived.add(self.name.mark)
+        self.assertIn(self.name.mark, str(self.assertRaises(StoreError, self.copy)))
+        self.assertEqual(self.target, {})
+
     def test_repair(self) -> None:
         """A damaged part, or one half, of an earlier copy is replaced."""
         self.copy()
