@@ -12,7 +12,7 @@ from attrs import define, field
 from twisted.logger import Logger
 
 from e2d.archive.catalogue import Catalogue
-from e2d.archive.names import SnapshotName
+from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.cluster.backups.inventory import Inventory
 from e2d.interfaces import ISnapshotStore
 from e2d.snapshots.reading.marks import read_marks_of
@@ -41,20 +41,8 @@ class KeptCheck:
         :param own: the listing of the inventory's folder.
         :raises StoreError: the store did not answer.
         """
-        listings = {old.folder: own}
-        limits = []
-        if old.folder.generation > 1:
-            whole = await catalogue_in(self._store)
-            for folder in whole.seen.union(whole.folders):
-                if folder.lineage == old.folder.lineage and folder < old.folder:
-                    listings[folder], is_all = await first_snapshots(
-                        self._store, folder
-                    )
-                    if not is_all:
-                        limits.append(
-                            f"only the first {MAX_CHECKED} snapshots of generation"
-                            f" {folder.generation} are listed"
-                        )
+        listings, limits = await self._earlier(old.folder)
+        listings[old.folder] = own
         listed = {one.name for page in listings.values() for one in page.snapshots}
         names = self._names.union(*(page.marks for page in listings.values()))
         kept, released = set(), set()
@@ -72,8 +60,27 @@ class KeptCheck:
         new = old.with_kept(versions, lost)
         if not lost and len(new.kept) < len(kept):
             limits.append(f"only {len(new.kept)} of the {len(kept)} are checked")
-        self._log(sorted(limits))
+        self._log(limits)
         return new
+
+    async def _earlier(
+        self, own: ClusterFolder
+    ) -> tuple[dict[ClusterFolder, Catalogue], list[str]]:
+        """List the earlier generations, and say which were not listed whole."""
+        listings, limits = {}, []
+        if own.generation > 1:
+            whole = await catalogue_in(self._store)
+            for folder in sorted(whole.seen.union(whole.folders)):
+                if folder.lineage == own.lineage and folder < own:
+                    listings[folder], is_all = await first_snapshots(
+                        self._store, folder
+                    )
+                    if not is_all:
+                        limits.append(
+                            f"only the first {MAX_CHECKED} snapshots of generation"
+                            f" {folder.generation} are listed"
+                        )
+        return listings, limits
 
     def _log(self, limits: list[str]) -> None:
         if limits and limits != self._limits:
