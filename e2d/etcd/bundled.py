@@ -7,6 +7,7 @@ import sys
 
 from e2d.etcd.process.versions import LINES
 from e2d.model.etcd import MinorVersion, line_text, parse_line
+from e2d.support.machine.executables import BUNDLED_ETCD
 
 
 def bundled_etcds() -> dict[MinorVersion, str]:
@@ -50,4 +51,4 @@ def lasting_path(path: str) -> str:
 
 
 def _below_prefix(line: MinorVersion) -> str:
-    return f"libexec/e2d/etcd/{line_text(line)}/etcd"
+    return BUNDLED_ETCD.format(line_text(line))

@@ -84,7 +84,7 @@ class LibraryTests(DebianTestCase):
     def assert_pass(self, *modules: str) -> None:
         """Run tests on a machine that has the package."""
         host = self.installed()
-        host.install("python3-hypothesis python3-jsonschema xz-utils")
+        host.install("python3-hypothesis python3-jsonschema python3-pytest xz-utils")
         # On a volume of its own, the data of tests would leave breadcrumbs in /.
         host.sh("mount --bind /var/tmp /tmp")
         failed = []

@@ -1,4 +1,4 @@
-"""Finds out why a program that is installed cannot be run."""
+"""Where e2d's own programs are, and why one that is installed cannot be run."""
 
 from __future__ import annotations
 
@@ -7,6 +7,9 @@ import shutil
 from contextlib import suppress
 
 from e2d.advice.failure import Cause, Failure
+
+BUNDLED_ETCD = "libexec/e2d/etcd/{}/etcd"
+"""The etcd of a minor version, below the self-contained package's ``sys.prefix``."""
 
 _NOEXEC = getattr(os, "ST_NOEXEC", 0)
 """The flag of statvfs(3). Only Linux has it, and commands also run elsewhere."""
