@@ -8,8 +8,6 @@ a file that is half edited.
 
 from __future__ import annotations
 
-import re
-
 from attrs import frozen
 
 from e2d.config.configuration import KEYS, SECTIONS
@@ -62,7 +60,7 @@ class Needs:
 
 
 def _within(path: str, outer: str) -> bool:
-    return re.match(rf"{re.escape(outer)}($|[.\[])", path) is not None
+    return f"{path}.".startswith((f"{outer}.", f"{outer}["))
 
 
 _CA = ("caCert", "caKey")

@@ -117,6 +117,11 @@ class ProblemLog:
     _problems: list[ConfigProblem] = field(factory=list, init=False)
     _warnings: list[ConfigProblem] = field(factory=list, init=False)
 
+    @property
+    def is_full(self) -> bool:
+        """Whether there are as many errors as a message lists."""
+        return len(self._problems) >= _SHOWN_PROBLEMS
+
     def error(
         self,
         place: Place | None,
@@ -191,7 +196,9 @@ def quoted(text: str) -> str:
     :param text: any text, also one that is meant to confuse a terminal.
     """
     text = re.sub(r"(?<=://)[^\s/]+(?=@)", MASK, text)
-    text = masked_values(re.sub(r"(://[^\s?]*\?)\S+", rf"\1{MASK}", text))
+    # The query is optional, so that a text without one is searched only once.
+    text = re.sub(r"(://[^\s?]*\??)(\S*)", lambda m: m[1] + (m[2] and MASK), text)
+    text = masked_values(text)
     shown = text if len(text) <= _SHOWN_LENGTH else text[: _SHOWN_LENGTH - 3] + "..."
     return "`" + "".join(c if c.isprintable() else repr(c)[1:-1] for c in shown) + "`"
 

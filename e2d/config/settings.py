@@ -230,6 +230,12 @@ class _Reader:
     def _unknown(self, entry: Entry, section: str, path: str) -> None:
         # In braces, `password:secret` without a space is read as one key.
         path = re.sub("(?s)([:=]).+", rf"\1{MASK}", path)
+        message = f"unknown key {quoted(path)}"
+        if self._findings.is_full:
+            # Finding the key that was meant takes 10 ms. Without it, any command may
+            # need this one, so the error is about the whole file.
+            self._findings.error(entry.place, "", message)
+            return
         meant = nearest(entry.key, _names_in(section))
         if meant is not None:
             lacking = f"{section}.{meant}".lstrip(".")
@@ -238,13 +244,7 @@ class _Reader:
             lacking = meant or path
         self._settings.with_errors.add(lacking)
         hint = f"did you mean `{meant}`?" if meant else ""
-        self._findings.error(
-            entry.place,
-            path,
-            f"unknown key {quoted(path)}",
-            hint,
-            about=(path, lacking),
-        )
+        self._findings.error(entry.place, path, message, hint, about=(path, lacking))
 
 
 def _names_in(section: str) -> list[str]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.config import ConfigurationError, load, needs
+from e2d.config import ConfigurationError, load, needs, settings
 from e2d.config.configuration import KEYS, SECTIONS
 from tests.config.golden import broken_files, messages
 from tests.config.loading import HOST, HOSTLESS, beta
@@ -22,6 +22,15 @@ def stopping(text: str, needed: needs.Needs) -> list[str]:
 
 class NeedsTests(SynchronousTestCase):
     """Which errors stop a command."""
+
+    def test_many_unknown_keys(self) -> None:
+        """Only 100 unknown keys are looked up; a later one may be any needed key."""
+        looked_up: set[str] = set()
+        self.patch(settings, "nearest", lambda word, _known: looked_up.add(word))
+        text = "".join(f"key{number}: 1\n" for number in range(100))
+        self.assertEqual(stopping(text, needs.DAEMON), [])
+        self.assertEqual(stopping(text + "dataDri: /x", needs.DAEMON), [""])
+        self.assertEqual(len(looked_up), 100)
 
     def test_other_keys(self) -> None:
         """Errors in other keys are handed back, and the needed keys are read."""

@@ -11,3 +11,8 @@ class LoginTests(SynchronousTestCase):
     def test_hidden(self) -> None:
         """The login of a URL is not shown."""
         self.assertEqual(quoted("https://me:p@ss@s3.test/"), "`https://***@s3.test/`")
+
+    def test_query(self) -> None:
+        """Each URL's query is hidden, also after a URL that has none."""
+        text = "a://b c://d?e f://g? h://i?j?k"
+        self.assertEqual(quoted(text), "`a://b c://d?*** f://g? h://i?***`")
