@@ -3,17 +3,27 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import Any
 
 from twisted.internet.error import InvalidAddressError, MessageLengthError
-from twisted.internet.interfaces import IListeningPort, IReactorUDP
+from twisted.internet.interfaces import IListeningPort, IReactorTime
 from twisted.internet.protocol import DatagramProtocol
 
 from e2d.gossip.addresses import peer_address, udp_host
 from e2d.gossip.traffic import Traffic
+from e2d.interfaces import IDaemonReactor
 from e2d.swim.messages import PeerAddress
 
 _MAX_DATAGRAM_BYTES = 65_536
 """The size of the UDP read buffer. No datagram is larger, so none is truncated."""
+
+_BUSY_SECONDS = 0.02
+"""
+Seconds of work on packets after which the reactor does other work before it reads more.
+
+Twisted would read 256 KiB at a time. That is any number of empty packets, or seconds of
+work on compressed ones.
+"""
 
 
 class SendFailed(Exception):
@@ -28,6 +38,7 @@ class UDPProtocol(DatagramProtocol):
     """
 
     noisy = False
+    _clock: IReactorTime
 
     def __init__(
         self, on_packet: Callable[[bytes, PeerAddress], None], traffic: Traffic
@@ -35,8 +46,11 @@ class UDPProtocol(DatagramProtocol):
         self._on_packet = on_packet
         self._traffic = traffic
         self._over_ipv6 = False
+        self._busy_seconds = 0.0
 
-    def listen(self, reactor: IReactorUDP, interface: str, port: int) -> IListeningPort:
+    def listen(
+        self, reactor: IDaemonReactor, interface: str, port: int
+    ) -> IListeningPort:
         """
         Open the UDP port for gossip.
 
@@ -45,6 +59,7 @@ class UDPProtocol(DatagramProtocol):
         :raises CannotListenError: that is not possible.
         """
         self._over_ipv6 = ":" in interface
+        self._clock = reactor
         return reactor.listenUDP(
             port, self, interface, maxPacketSize=_MAX_DATAGRAM_BYTES
         )
@@ -60,7 +75,17 @@ class UDPProtocol(DatagramProtocol):
         if port == 0:
             self._traffic.count_dropped("no-port")
             return
+        started_at = self._clock.seconds()
         self._on_packet(datagram, peer_address(host, port))
+        self._busy_seconds += self._clock.seconds() - started_at
+        if self._busy_seconds >= _BUSY_SECONDS:
+            self._end_reading_for_now()
+
+    def _end_reading_for_now(self) -> None:
+        self._busy_seconds = 0.0
+        port: Any = self.transport
+        self._clock.callLater(0, setattr, port, "maxThroughput", port.maxThroughput)
+        port.maxThroughput = 0
 
     def send(self, packet: bytes, to: PeerAddress) -> None:
         """

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import socket
 from errno import EAGAIN, EHOSTUNREACH, ENETDOWN, ENETUNREACH, EPERM
 
+from twisted.internet import udp
 from twisted.internet.error import MessageLengthError
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -103,3 +105,24 @@ class UDPProtocolTests(SynchronousTestCase):
         self.datagrams.listen(self.reactor, "10.0.0.1", PORT)
         self.datagrams.send(b"packet", where("10.0.0.2", 5))
         self.assertEqual(len(self.reactor.datagram_ports[1].sent), 1)
+
+
+class FloodTests(SynchronousTestCase):
+    """`UDPProtocol` on Twisted's own port, on loopback."""
+
+    def test_other_work(self) -> None:
+        """Packets that take long are left for the reactor's next iterations."""
+        reactor = MemoryDaemonReactor()
+        traffic = Traffic()
+        protocol = UDPProtocol(lambda *_: reactor.advance(0.015), traffic)
+        protocol.listen(reactor, "127.0.0.1", PORT).stopListening()
+        port = udp.Port(0, protocol, "127.0.0.1", reactor=reactor)
+        port.startListening()
+        self.addCleanup(port.socket.close)
+        with socket.socket(type=socket.SOCK_DGRAM) as sender:
+            for _ in range(5):
+                sender.sendto(b"", port.socket.getsockname())
+        for expected in (2, 4, 5):
+            port.doRead()
+            self.assertEqual(traffic.packets_in, expected)
+            reactor.advance(0)
