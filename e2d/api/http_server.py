@@ -9,6 +9,13 @@ If a server closes a connection while the client still sends, the kernel resets 
 connection, and the client may never see the answer. So after a refusal the server only
 closes its sending half. It drops what still comes, and gives the client a few seconds
 to close its half.
+
+Note [Taking turns]
+-------------------
+Twisted would answer all requests that have arrived before the reactor does anything
+else. So a listener starts only one answer in each iteration of the reactor, in the
+order of the requests. A connection is not read while its request is pending or its
+answers pile up: further requests stay in the kernel, and slow their sender down.
 """
 
 from __future__ import annotations
@@ -20,7 +27,7 @@ from http import HTTPStatus
 from io import BytesIO
 from typing import Any, override
 
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import CancelledError, Deferred, DeferredLock
 from twisted.internet.interfaces import IAddress, IReactorTime
 from twisted.internet.protocol import ServerFactory
 from twisted.protocols.policies import ProtocolWrapper, WrappingFactory
@@ -33,6 +40,13 @@ from e2d.api.answers import error_answer
 
 BODY_LIMIT_BYTES = 64 * 1024
 """The maximum size of a request body. A command needs a few hundred bytes."""
+
+READ_BYTES = 1024
+"""
+The most bytes that are read from a connection in one iteration of the reactor.
+
+Twisted's 64 KiB take a twentieth of a second to parse if they are tiny lines or chunks.
+"""
 
 IDLE_SECONDS = 30.0
 """
@@ -56,6 +70,7 @@ class BoundedRequest(Request):
     """A request whose body is not kept beyond `BODY_LIMIT_BYTES`."""
 
     channel: BoundedChannel
+    is_queued = False
     _received_bytes = 0
 
     def handleContentChunk(self, data: bytes) -> None:
@@ -79,7 +94,15 @@ class BoundedRequest(Request):
         super().requestReceived(command, path, version)
 
     def process(self) -> None:
-        """Answer the request, after reducing an absolute URL to its path."""
+        """Answer the request in its turn, unless the connection is lost before."""
+        self.is_queued = True
+        turn = self.channel.site.turns.acquire()
+        self.notifyFinish().addErrback(lambda _lost: turn.cancel())  # type: ignore[unused-awaitable]
+        turn.addCallbacks(self._answer, lambda lost: lost.trap(CancelledError))  # type: ignore[unused-awaitable]
+
+    def _answer(self, turns: DeferredLock) -> None:
+        self.is_queued = False
+        self.channel.callLater(0, turns.release)
         self.path = _path_of(self.path)
         super().process()
 
@@ -93,14 +116,15 @@ class BoundedChannel(HTTPChannel):
     runs.
     """
 
+    site: ApiSite
     _refused = False
     _closing = False
 
     @property
     def answering(self) -> bool:
-        """Whether a whole request has arrived and its response is still pending."""
-        # Only then does Twisted switch the timeout off.
-        return self.timeOut is None
+        """Whether the answer to a request has been started, and is still pending."""
+        # Twisted switches the timeout off while it has a whole request.
+        return self.timeOut is None and not self.requests[0].is_queued
 
     def refuse(self, code: HTTPStatus, message: str) -> None:
         """
@@ -141,6 +165,8 @@ class BoundedChannel(HTTPChannel):
     def allContentReceived(self) -> None:
         """Handle a fully received HTTP request, unless it was already refused."""
         if not self._refused:
+            transport: Any = self.transport
+            transport.pauseProducing()  # until `requestDone`: see Note [Taking turns]
             super().allContentReceived()
 
     def requestDone(self, request: HTTPRequest) -> None:
@@ -192,6 +218,7 @@ class ApiSite(Site):
     A site without an access log, and so without the timer that Twisted needs for it.
 
     :param reactor: for the timeouts of connections.
+    :ivar turns: held from the start of an answer until the reactor's next iteration.
     """
 
     noisy = False
@@ -205,6 +232,7 @@ class ApiSite(Site):
             timeout=IDLE_SECONDS,
             reactor=reactor,
         )
+        self.turns = DeferredLock()
 
     def getContentFile(self, length: int | None) -> BytesIO:  # noqa: ARG002
         """
@@ -281,6 +309,12 @@ class BoundedConnections(WrappingFactory, ServerFactory):
         self._aborted.add(oldest)
         oldest.abortConnection()
         return True
+
+    def registerProtocol(self, p: ProtocolWrapper) -> None:
+        """Remember a new HTTP connection, and limit its reads to `READ_BYTES`."""
+        super().registerProtocol(p)
+        transport: Any = p.transport
+        transport.bufferSize = READ_BYTES
 
     def unregisterProtocol(self, p: ProtocolWrapper) -> None:
         """

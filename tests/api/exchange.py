@@ -74,9 +74,11 @@ class Connection:
         return self
 
     def send(self, data: bytes) -> bytes:
-        """Send bytes, and return what is answered at once."""
+        """Send bytes, and return what is answered before any time passes."""
         self.transport.clear()
         self.protocol.dataReceived(data)
+        site: Any = getattr(self.factory, "wrappedFactory", self.factory)
+        site.reactor.advance(0)
         return self.transport.value()
 
     def close(self) -> None:

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import socket
 from typing import Any
 
+from twisted.internet import tcp
 from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
+from twisted.internet.testing import MemoryReactor
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.api.control_commands import node_commands
@@ -264,6 +267,79 @@ class TimeTests(ChannelTestCase):
 
 STATUS = b"GET /status HTTP/1.1\r\n\r\n"
 RESTART = b"POST /restart HTTP/1.1\r\nContent-Length: 0\r\n\r\n"
+
+
+class TurnTests(ChannelTestCase):
+    """Requests take turns with each other, and with the reactor's other work."""
+
+    def setUp(self) -> None:
+        """Allow three connections."""
+        super().setUp()
+        self.factory = BoundedConnections(self.public, limit=3)
+
+    def sending(self, data: bytes) -> Connection:
+        """A new connection whose data has arrived in this iteration of the reactor."""
+        connection = Connection(self.factory).open()
+        connection.protocol.dataReceived(data)
+        return connection
+
+    def iterate(self) -> None:
+        """Run the calls that are due, but unlike `Clock` not those that they make."""
+        for call in [call for call in self.clock.calls if call.getTime() == 0]:
+            self.clock.calls.remove(call)
+            call.func(*call.args)
+
+    def answers(self, *connections: Connection) -> list[int]:
+        """The number of answers on each connection."""
+        return [each.transport.value().count(b"HTTP/1.1 200") for each in connections]
+
+    def test_one_at_a_time(self) -> None:
+        """Each iteration gives one answer, and a pipeline lets other clients in."""
+        greedy, other = self.sending(STATUS * 5), self.sending(STATUS)
+        for expected in ([1, 0], [2, 0], [2, 1], [3, 1], [4, 1], [5, 1]):
+            self.assertEqual(self.answers(greedy, other), expected)
+            self.iterate()
+
+    def test_not_read(self) -> None:
+        """Nothing is read from a connection until all its requests are answered."""
+        with_body = b"GET /status HTTP/1.1\r\nContent-Length: 1\r\n\r\nx"
+        connection = self.sending(with_body * 3)
+        for expected in ("paused", "paused", "producing"):
+            self.assertEqual(connection.transport.producerState, expected)
+            self.iterate()
+
+    def test_small_reads(self) -> None:
+        """Twisted's own transport reads only a little of what has arrived."""
+        with socket.create_server(("127.0.0.1", 0)) as listener:
+            client = socket.create_connection(listener.getsockname())
+            server, _address = listener.accept()
+        with server, client:
+            protocol = self.factory.buildProtocol(None)
+            transport = tcp.Connection(server, protocol, MemoryReactor())
+            protocol.makeConnection(transport)
+            client.sendall(b"x" * 3000)
+            transport.doRead()
+            self.assertEqual(len(server.recv(3000)), 3000 - 1024)
+
+    def test_answers_not_taken(self) -> None:
+        """Nothing is read from a client until it has taken its answers."""
+        connection = self.sending(STATUS * 2)
+        sender: Any = connection.transport.producer
+        sender.pauseProducing()
+        self.clock.advance(0)
+        self.assertEqual(connection.transport.producerState, "paused")
+        sender.resumeProducing()
+        self.assertEqual(connection.transport.producerState, "producing")
+
+    def test_queued_make_room(self) -> None:
+        """Queued requests keep no client out, and those of a lost one take no turn."""
+        first, *_others = (self.sending(STATUS * 2) for _ in range(3))
+        last = self.sending(STATUS)
+        self.assertTrue(first.transport.disconnected)
+        first.close()
+        for _ in range(3):
+            self.iterate()
+        self.assertEqual(self.answers(first, last), [1, 1])
 
 
 class BoundedConnectionsTests(SynchronousTestCase):

@@ -11,6 +11,7 @@ from tests.harness.etcd.etcds import EtcdLine
 from tests.harness.etcd.lines import on_newest_line
 from tests.harness.nodes.daemon import Daemon, DaemonTestCase
 from tests.harness.packaging.bundle import unavailable
+from tests.harness.watching import until
 from tests.options import long, scaled
 
 
@@ -64,6 +65,22 @@ class LimitTests(DaemonTestCase):
         node.kill_etcd()
         status = node.wait_status("the cause", lambda it: "no inodes left" in str(it))
         self.assertNotIn("disk is full", str(status))
+
+    def test_pipelined_requests(self, etcd: EtcdLine) -> None:
+        """e2d restarts etcd amid a pipeline, whose answers are all current."""
+        node = self.serving(etcd)
+        starts = "\ne2d_etcd_child_starts_total"
+        request = b"GET /metrics HTTP/1.1\r\n\r\n"
+        with socket.create_connection(("127.0.0.1", node.api), scaled(60)) as greedy:
+            greedy.sendall(request * 1999 + request.replace(b"1.1", b"1.0"))
+            self.assertEqual(node.get("/readyz")[0], 200)
+            node.kill_etcd()
+            until("a restart", lambda: f"{starts} 2.0" in node.get("/metrics")[1])
+            with greedy.makefile("rb") as stream:
+                answers = stream.read().decode().split(" 200 OK\r\n")[1:]
+        self.assertEqual(len(answers), 2000)
+        self.assertIn(f"{starts} 1.0", answers[0])
+        self.assertIn(f"{starts} 2.0", answers[-1])
 
     @long
     def test_leaked_connections(self, etcd: EtcdLine) -> None:
