@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import atexit
+from contextlib import ExitStack
 from dataclasses import dataclass
 from functools import cache
 from typing import Annotated
 from uuid import uuid4
 
 from e2d import e2db
+from e2d.e2db.kv.settings import split_endpoint
+from e2d.e2db.testing import temporary_etcd
 from e2d.rpc import methods
 from e2d.rpc.channel import open_channel
 from tests.harness.cases import TestCase
@@ -33,15 +37,16 @@ class User:
 
 
 class RawEtcd:
-    """An etcd as tests look at it, without e2db."""
+    """An etcd as tests look at it, without e2db. It may be given as an endpoint."""
 
-    def __init__(self, etcds: Etcds) -> None:
-        address = etcds.nodes[0].client
-        self.etcds = etcds
-        self.endpoint = str(address)
+    def __init__(self, etcds: Etcds | str) -> None:
+        if isinstance(etcds, str):
+            self.endpoint = etcds
+        else:
+            self.etcds, self.endpoint = etcds, str(etcds.nodes[0].client)
         with e2db.connect(self.endpoint, timeout=PATIENCE) as db:
             db.counter("ready").get()
-        self._channel = open_channel(address.host, address.port)
+        self._channel = open_channel(*split_endpoint(self.endpoint)[1:])
 
     def call(self, method, **fields):
         """Make a call of etcd's API."""
@@ -70,9 +75,9 @@ class RawEtcd:
 @cache
 def etcd_of(line: EtcdLine) -> RawEtcd:
     """One member for all tests of a process."""
-    etcds = Etcds(line, settings=QUICK)
-    etcds.found(1)
-    return RawEtcd(etcds)
+    stack = ExitStack()
+    atexit.register(stack.close)
+    return RawEtcd(stack.enter_context(temporary_etcd(line.binary("etcd"))))
 
 
 class DatabaseTestCase(TestCase):

@@ -17,7 +17,7 @@ from e2d.e2db.kv import events
 from e2d.rpc.channel import grpc
 from tests.harness.e2db.database_users import LONG_TTL, ConcurrentTestCase, in_thread
 from tests.harness.e2db.databases import PATIENCE, User
-from tests.harness.etcd.lines import on_each
+from tests.harness.etcd.lines import newest, on_each
 from tests.harness.watching import until
 
 
@@ -203,20 +203,22 @@ class EventLoopTests(ConcurrentTestCase):
         for rows in (users, users.watch()):
             self.assert_refused(e2db.UsageError, '"async for"', list, rows)
 
-    async def test_cancel_write(self, loop, db) -> None:
+    async def test_cancel_write(self, loop, _db) -> None:
         """A write that waited never happens; one that was sent, whole or not at all."""
-        users, node = await db.table(User), self.etcd.etcds.nodes[0]
-        await users.insert(User(0, "a"))
-        node.freeze()
-        self.addCleanup(node.thaw)
-        sent, waiting, last = (users.insert(User(0, email)) for email in "bcd")
-        await self.cancel(loop, waiting)
-        await self.cancel(loop, sent)
-        node.thaw()
-        await last
-        rows = await users.all()
-        self.assertIn("".join(each.email for each in rows), ("ad", "abd"))
-        self.assertEqual(rows, await users.order_by(users.email).all())
+        etcd = self.own_etcd(newest())
+        async with loop.connect(etcd.endpoint, timeout=PATIENCE) as db:
+            users, node = await db.table(User), etcd.etcds.nodes[0]
+            await users.insert(User(0, "a"))
+            node.freeze()
+            self.addCleanup(node.thaw)
+            sent, waiting, last = (users.insert(User(0, email)) for email in "bcd")
+            await self.cancel(loop, waiting)
+            await self.cancel(loop, sent)
+            node.thaw()
+            await last
+            rows = await users.all()
+            self.assertIn("".join(each.email for each in rows), ("ad", "abd"))
+            self.assertEqual(rows, await users.order_by(users.email).all())
 
     async def test_cancel_lock_wait(self, loop, db) -> None:
         """The contender leaves the queue, and its object can be used again."""
