@@ -26,9 +26,16 @@ from attrs import evolve
 
 sys.path.append(str(Path(__file__).parent.parent))
 
+from growth_parts import floods, kubernetes, leases, live, stored
 from growth_parts.frame import FACTOR, HEADING, Options, Row, Scene, measure
 
-SCENES: list[Scene[Any]] = []
+SCENES: list[Scene[Any]] = [
+    *live.SCENES,
+    *leases.SCENES,
+    *kubernetes.SCENES,
+    *stored.SCENES,
+    *floods.SCENES,
+]
 
 
 def arguments() -> argparse.Namespace:
@@ -39,6 +46,7 @@ def arguments() -> argparse.Namespace:
     add = parser.add_argument
     add("pattern", nargs="*", type=re.compile, help="of 'SCENE: CASE'; default: all")
     add("--list", action="store_true", help="only name the cases")
+    add("--check", action="store_true", help="only run them, at the least size")
     add("--scale", type=float, default=1, help="times each usual size")
     add("--bytes", type=int, default=200, help="of a value")
     add("--fanout", type=int, default=100, help="keys that share a prefix")
@@ -82,10 +90,11 @@ def main() -> None:
     sizes = {}
     for scene in scenes:
         usual = max(scene.least, round(scene.usual * given.scale))
-        sizes[scene.name] = three = [scene.least, usual, FACTOR * usual]
-        counts = ", ".join(f"{each:,}" for each in three)
+        larger = [] if given.check else [usual, FACTOR * usual]
+        sizes[scene.name] = [scene.least, *larger]
+        counts = ", ".join(f"{each:,}" for each in sizes[scene.name])
         print(f"{scene.name}: {counts} {scene.unit}\n{HEADING}", flush=True)
-        for row in measure(scene, three, options):
+        for row in measure(scene, sizes[scene.name], options):
             rows[f"{scene.name}: {row.case.name}"] = row
             print(row.line(), flush=True)
     flagged = [name for name, row in rows.items() if row.flags]

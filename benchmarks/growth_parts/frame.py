@@ -10,7 +10,7 @@ from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import Any, Protocol
 
-from attrs import asdict, frozen
+from attrs import asdict, define, field, frozen
 
 FACTOR = 10
 """The large size is so many times the usual one."""
@@ -22,7 +22,7 @@ NOISE_SHARE, NOISE_SECONDS = 0.2, 0.05
 """What a time may vary by: a share of the fixed cost, and a few ticks of the kernel."""
 
 
-class CaseFailed(Exception):  # noqa: N818 - it reads as a sentence
+class CaseFailed(Exception):
     """A case gave a wrong result, or did not finish."""
 
 
@@ -131,36 +131,48 @@ def _timed[S: Stage](
     return Cost(round(own, 4), round(servers, 4), round(elapsed, 4)), result
 
 
-@frozen(kw_only=True)
+def _work(costs: Sequence[Cost], index: int) -> float:
+    """The seconds beyond those of the least size, but no fewer than the noise."""
+    fixed = costs[0].total
+    return max(costs[index].total - fixed, NOISE_SHARE * fixed, NOISE_SECONDS)
+
+
+@define
 class Row:
     """
     What was measured of a case.
 
     :param costs: at the least, the usual and the large size, as far as it came.
-    :param peer: at the large size.
+    :param peer_costs: likewise.
     """
 
     case: Case[Any]
-    costs: Sequence[Cost]
-    peer: Cost | None
-    failure: str | None
+    costs: list[Cost] = field(factory=list)
+    peer_costs: list[Cost] = field(factory=list)
+    failure: str | None = None
+
+    def add(self, stage: Stage) -> None:
+        """Measure the case and its peer at the next size."""
+        cost, result = _timed(self.case, self.case.run, stage)
+        self.costs.append(cost)
+        if not self.case.check(stage, result):
+            raise CaseFailed(f"a wrong result: {result!r:.600}")
+        if self.case.peer:
+            self.peer_costs.append(_timed(self.case, self.case.peer, stage)[0])
 
     @property
     def growth(self) -> float | None:
         """From the usual size to the large one, without the fixed cost."""
-        if self.failure:
+        if self.failure or len(self.costs) == 1:
             return None
-        fixed, usual, large = (each.total for each in self.costs)
-        noise = max(NOISE_SHARE * fixed, NOISE_SECONDS)
-        return round(max(large - fixed, noise) / max(usual - fixed, noise), 1)
+        return round(_work(self.costs, 2) / _work(self.costs, 1), 1)
 
     @property
     def ratio(self) -> float | None:
-        """To the peer at the large size, without what the case costs at any size."""
-        if self.failure or self.peer is None:
+        """To the peer at the large size, without the fixed cost of either."""
+        if self.growth is None or not self.peer_costs:
             return None
-        work = max(self.costs[-1].total - self.costs[0].total, 0)
-        return round(work / max(self.peer.total, NOISE_SECONDS), 1)
+        return round(_work(self.costs, 2) / _work(self.peer_costs, 2), 1)
 
     @property
     def flags(self) -> list[str]:
@@ -175,55 +187,52 @@ class Row:
     def line(self) -> str:
         """A line below `HEADING`."""
         times = "".join(f"{each.total:8.2f}" for each in self.costs)
-        text = f"  {self.case.name:52}{times:24}"
-        if not self.failure:
+        name = self.case.name
+        text = (
+            f"  {name}\n  {'':{_NAME_WIDTH}}"
+            if len(name) > _NAME_WIDTH
+            else f"  {name:{_NAME_WIDTH}}"
+        )
+        text += f"{times:24}"
+        if self.growth is not None:
             large = self.costs[-1]
             text += f"{large.servers:8.2f}{large.elapsed:8.2f}"
             text += f"{self.growth:7.1f}{self.case.job:4}"
-        if self.peer and not self.failure:
-            text += f"{self.ratio:7.1f} {self.case.peer_name} ({self.peer.total:.2f})"
+        if self.ratio is not None:
+            peer = self.peer_costs[-1].total
+            text += f"{self.ratio:7.1f} {self.case.peer_name} ({peer:.2f})"
         return "  ".join([text, *self.flags])
 
     def document(self) -> dict[str, object]:
         """For the line of JSON."""
         return {
             "costs": [asdict(each) for each in self.costs],
-            "peer": self.peer and {"name": self.case.peer_name, **asdict(self.peer)},
+            "peer": self.case.peer_name or None,
+            "peer_costs": [asdict(each) for each in self.peer_costs],
             "growth": self.growth,
             "ratio": self.ratio,
             "flags": self.flags,
         }
 
 
-HEADING = f"{'':54}   least   usual   large servers elapsed growth job  ratio"
+_NAME_WIDTH = 44
+HEADING = (
+    f"  {'':{_NAME_WIDTH}}   least   usual   large servers elapsed growth job  ratio"
+)
 
 
 def measure[S: Stage](
     scene: Scene[S], sizes: Sequence[int], options: Options
 ) -> Iterator[Row]:
     """Build a scene at each size, and run its cases. Rows come at the last size."""
-    costs: dict[str, list[Cost]] = {case.name: [] for case in scene.cases}
-    failures: dict[str, str] = {}
+    rows = [Row(case) for case in scene.cases]
     for turn, size in enumerate(sizes, 1):
         with scene.build(size, options) as stage:
-            for case in scene.cases:
-                peer = None
+            for row in rows:
                 try:
-                    if case.name not in failures:
-                        costs[case.name].append(_checked(case, stage))
-                        if case.peer and turn == len(sizes):
-                            peer, _ = _timed(case, case.peer, stage)
+                    if not row.failure:
+                        row.add(stage)
                 except CaseFailed as error:
-                    failures[case.name] = f"at {size:,} {scene.unit}: {error}"
+                    row.failure = f"at {size:,} {scene.unit}: {error}"
                 if turn == len(sizes):
-                    failure = failures.get(case.name)
-                    yield Row(
-                        case=case, costs=costs[case.name], peer=peer, failure=failure
-                    )
-
-
-def _checked[S: Stage](case: Case[S], stage: S) -> Cost:
-    cost, result = _timed(case, case.run, stage)
-    if not case.check(stage, result):
-        raise CaseFailed(f"a wrong result: {result!r:.600}")
-    return cost
+                    yield row
