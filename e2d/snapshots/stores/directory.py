@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from itertools import islice
 from tempfile import NamedTemporaryFile, mkstemp
+from threading import Event
 from typing import BinaryIO
 
 from attrs import define, field, frozen
@@ -31,7 +32,7 @@ from e2d.interfaces import (
 )
 from e2d.snapshots.stores.directory_names import TEMPORARY_SUFFIX, DirectoryNames
 from e2d.snapshots.stores.listing import all_objects
-from e2d.snapshots.stores.objects import completing, read_in_pool
+from e2d.snapshots.stores.objects import read_in_pool
 from e2d.support.files import (
     RunInPool,
     chown_to_data_owner,
@@ -133,8 +134,7 @@ class DirectoryStore:
 
     async def write(self, name: str, content: bytes) -> None:
         """Write a small file atomically, replacing any of the same name."""
-        async with completing(await self._begin(name)) as upload:
-            await upload.write(content)
+        await self._write(name, content, os.rename)
 
     async def create(self, name: str, content: bytes) -> bool:
         """
@@ -142,40 +142,61 @@ class DirectoryStore:
 
         A temporary file is hard-linked, which unlike a rename never replaces a file.
         """
-        upload = await self._begin(name)
-        try:
-            await upload.write(content)
-            return await upload.link()
-        finally:
-            await upload.abort()
+        return await self._write(name, content, _link)
+
+    async def _write[T](
+        self, name: str, content: bytes, give_name: Callable[[str, str], T]
+    ) -> T:
+        def finish(upload: _Upload) -> T:
+            upload.append(content)
+            return upload.publish(give_name)
+
+        return await self._begin(name, finish)
 
     async def upload(self, name: str, expected_bytes: int) -> IUpload:  # noqa: ARG002 - a disk says it when it is full
         """Begin an upload into a uniquely named temporary file beside the final one."""
-        upload = await self._begin(name)
+
+        def tidy(upload: _Upload) -> _Upload:
+            upload.remove_abandoned()
+            return upload
+
+        return await self._begin(name, tidy)
+
+    async def _begin[T](self, name: str, go_on: Callable[[_Upload], T]) -> T:
+        """
+        Begin an upload, and abort it if ``go_on`` fails or the caller is cancelled.
+
+        :param go_on: runs in the same thread: a change of threads costs as much as a
+            small file.
+        """
+        begun: list[_Upload] = []
+        has_failed = Event()
+
+        def begin() -> T:
+            upload = self._create(self._path(name))
+            begun.append(upload)
+            if has_failed.is_set():
+                upload.discard()
+                raise StoreError("writing to the snapshot store was cancelled")
+            return go_on(upload)
+
         try:
-            await self.in_pool("write", upload.remove_abandoned)
+            return await self.in_pool("write", begin)
         except BaseException:
-            await upload.abort()
+            has_failed.set()
+            if begun:
+                await begun[0].abort()
             raise
-        return upload
 
-    async def _begin(self, name: str) -> _Upload:
-        path = self._path(name)
+    def _create(self, path: str) -> _Upload:
         directory, base = os.path.split(path)
-
-        def create() -> tuple[BinaryIO, str]:
-            if not os.path.isdir(directory):
-                existing = self._existing_directory
-                _make_directories(directory, existing, self._data_directory)
-                self._names.forget()
-            with self._names.changing(directory):
-                descriptor, temporary = mkstemp(
-                    TEMPORARY_SUFFIX, f".{base}.", directory
-                )
-            chown_to_data_owner(temporary, self._data_directory)
-            return open(descriptor, "wb", buffering=0), temporary
-
-        file, temporary = await self.in_pool("write", create)
+        if not os.path.isdir(directory):
+            _make_directories(directory, self._existing_directory, self._data_directory)
+            self._names.forget()
+        with self._names.changing(directory):
+            descriptor, temporary = mkstemp(TEMPORARY_SUFFIX, f".{base}.", directory)
+        chown_to_data_owner(temporary, self._data_directory)
+        file = os.fdopen(descriptor, "wb", buffering=0)
         return _Upload(self, self._names, path, temporary, file, self._data_directory)
 
     async def remove(self, name: str) -> None:
@@ -304,7 +325,13 @@ class _Upload:
 
     async def write(self, piece: bytes) -> None:
         """Append bytes to the upload's temporary file."""
-        await self._store.in_pool("write", lambda: self._append(piece))
+
+        def write() -> None:
+            self.append(piece)
+            # Make the kernel write now. Otherwise `complete` would wait for it all.
+            os.posix_fadvise(self._file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+
+        await self._store.in_pool("write", write)
 
     def remove_abandoned(self) -> None:
         """
@@ -320,30 +347,23 @@ class _Upload:
                 if os.stat(path).st_mtime < before:
                     _remove(self._names, path)
 
-    def _append(self, piece: bytes) -> None:
+    def append(self, piece: bytes) -> None:
+        """Append bytes to the temporary file. Blocks."""
         # Documents are small, and a restore cannot do without claims and heartbeats.
         if self._data_directory and not self._path.endswith(".json"):
             require_room_beside(self._data_directory, self._temporary, len(piece))
         rest = memoryview(piece)
         while rest:
             rest = rest[self._file.write(rest) :]
-        # Make the kernel write now. Otherwise `complete` would have to wait for it all.
-        os.posix_fadvise(self._file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
     async def complete(self) -> None:
         """
         Complete an upload: sync its temporary file, and rename that to the final name.
         """
-        await self._store.in_pool("write", lambda: self._publish(os.rename))
+        await self._store.in_pool("write", lambda: self.publish(os.rename))
 
-    async def link(self) -> bool:
-        """
-        Sync an upload's temporary file, and give it its final name; return False if
-        that name is taken.
-        """
-        return await self._store.in_pool("write", lambda: self._publish(_link))
-
-    def _publish[T](self, give_name: Callable[[str, str], T]) -> T:
+    def publish[T](self, give_name: Callable[[str, str], T]) -> T:
+        """Sync the temporary file, and give it its final name for good. Blocks."""
         os.fsync(self._file.fileno())
         self._file.close()
         with self._names.changing(*os.path.split(self._path)):
@@ -353,13 +373,13 @@ class _Upload:
 
     async def abort(self) -> None:
         """Abandon the upload, and delete its temporary file."""
-
-        def abort() -> None:
-            self._file.close()
-            _remove(self._names, self._temporary)
-
         with suppress(StoreError):  # listings ignore it
-            await self._store.in_pool("remove", abort)
+            await self._store.in_pool("remove", self.discard)
+
+    def discard(self) -> None:
+        """Delete the temporary file. Blocks."""
+        self._file.close()
+        _remove(self._names, self._temporary)
 
 
 def _is_about_directory(error: OSError) -> bool:
@@ -382,6 +402,7 @@ def _remove(names: DirectoryNames, path: str) -> None:
 
 
 def _link(source: str, target: str) -> bool:
+    """Rename a file unless the new name is taken; the old name goes in any case."""
     try:
         os.link(source, target)
     except FileExistsError:
@@ -392,6 +413,9 @@ def _link(source: str, target: str) -> bool:
         if os.path.lexists(target):
             return False
         os.rename(source, target)
+    finally:
+        with suppress(OSError):  # listings ignore it
+            os.unlink(source)
     return True
 
 

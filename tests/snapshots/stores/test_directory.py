@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import os
 import shutil
@@ -81,6 +82,43 @@ class DirectoryStoreTests(StoreContract, SynchronousTestCase):
         self.successResultOf(self.store.remove_at_once(names))
         inodes = [(self.root / name).stat().st_ino for name in "ab"]
         self.assertCountEqual(synced, inodes)
+
+    def test_cost_of_a_write(self) -> None:
+        """One call in a thread syncs the file, and then the directory with its name."""
+        calls, synced = [], []
+        self.store = DirectoryStore(
+            "file:///x/", str(self.root), None, lambda f: calls.append(f) or at_once(f)
+        )
+
+        def sync(file: int) -> None:
+            names = [name for name in os.listdir(self.root) if name[0] != "."]
+            synced.append(
+                (os.fstat(file).st_ino, len(names), len(os.listdir(self.root)))
+            )
+
+        self.patch(os, "fsync", sync)
+        self.successResultOf(self.store.create("a", b"x"))
+        self.successResultOf(self.store.write("b", b"x"))
+        root, a, b = ((self.root / name).stat().st_ino for name in ".ab")
+        self.assertEqual(synced, [(a, 0, 1), (root, 1, 1), (b, 1, 2), (root, 2, 2)])
+        self.assertEqual(len(calls), 2)
+
+    def test_cancelled_write(self) -> None:
+        """A write that was given up while the disk hung does not arrive late."""
+        queued = []
+
+        async def run(function):
+            queued.append(function)
+            return await Deferred()
+
+        self.store = DirectoryStore("file:///x/", str(self.root), None, run)
+        writing = Deferred.fromCoroutine(self.store.write("a", b"x"))
+        writing.cancel()
+        writing.addErrback(lambda _failure: None).cancel()
+        for function in queued:
+            with contextlib.suppress(StoreError):
+                function()
+        self.assertEqual(os.listdir(self.root), [])
 
     def test_original(self) -> None:
         """The file at the URL itself is the original e2d's snapshot."""
