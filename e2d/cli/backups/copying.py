@@ -238,8 +238,7 @@ async def _run(
             reactor=reactor,
             is_overwritten=getattr(read, "is_replaced", None) if undoes else None,
         )
-        progress = partial(progress_bar, "copying")
-        run = CopyRun(transfers=transfers, is_way_back=back, progress=progress)
+        run = CopyRun(transfers=transfers, is_way_back=back, progress=progress_bar)
         if urls[1] == configuration.snapshot.copy.file and not back:
             from e2d.snapshots.writing.retention import make_copy_retention
 

@@ -19,8 +19,8 @@ would keep them all.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import AbstractContextManager, contextmanager
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 
 from attrs import define, field
 
@@ -36,6 +36,7 @@ from e2d.archive.errors import ArchiveError, LaterFormat
 from e2d.archive.manifest import ClusterHeartbeat
 from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.interfaces import ISnapshotStore, ObjectMissing, StoreError
+from e2d.interfaces.progress import ShowProgress
 from e2d.model.changes import MAX_BACKLOG
 from e2d.snapshots.reading.backup_store import MAX_LISTED, BackupStore
 from e2d.snapshots.stores.listing import backups_after
@@ -59,8 +60,6 @@ during the copying.
 """
 
 _Name = SnapshotName | LogName
-
-type ProgressBar = Callable[[int], AbstractContextManager[Callable[[int], None]]]
 
 
 @define(eq=False, repr=False)
@@ -169,7 +168,7 @@ class FolderCopy:
     source: Holdings
     target: Holdings
     _transfers: Transfers
-    _progress: ProgressBar
+    _progress: ShowProgress
     copied: int = field(default=0, init=False)
     _base_revision: int = field(default=0, init=False)
 
@@ -194,7 +193,7 @@ class FolderCopy:
             or source.sizes.get(name, size) != size
             or (goes_on and name == last)
         ]
-        await for_each(suspect, self._verify, self._transfers.at_once)
+        await self._verify_all(suspect)
         for _ in range(_MAX_PASSES):
             listed = set(source.sizes)
             await self._copy_listed()
@@ -240,6 +239,19 @@ class FolderCopy:
                 return min(before, max(ends))
         return after
 
+    async def _verify_all(self, names: Sequence[_Name]) -> None:
+        sizes = {name: self.target.sizes[name] for name in names}
+        done = 0
+
+        async def verify(name: _Name) -> None:
+            nonlocal done
+            await self._verify(name)
+            done += sizes[name]
+            show(done)
+
+        with self._progress("checking the target", sum(sizes.values())) as show:
+            await for_each(names, verify, self._transfers.at_once)
+
     async def _verify(self, name: _Name) -> None:
         store = self.target.store
         with self.target.reading(name):
@@ -263,8 +275,9 @@ class FolderCopy:
             if part.name in self.target.damaged or not _is_covered(part.name, runs)
         ]
         names: list[_Name] = [*snapshots, *(part.name for part in log)]
+        total = sum(self.source.sizes[name] for name in names)
         before = transfers.read_bytes
-        with self._progress(sum(self.source.sizes[name] for name in names)) as show:
+        with self._progress("copying", total) as show:
             transfers.progress = lambda done: show(done - before)
             await for_each(reversed(snapshots), self._copy_snapshot, transfers.at_once)
             await self._find_base()
@@ -286,16 +299,22 @@ class FolderCopy:
 
     async def _copy_log(self, batches: Sequence[Span]) -> None:
         async def in_order(chain: Sequence[Span]) -> None:
+            reached = base
             for batch in chain:
-                if batch[0].name.first <= self._reached() + 1:
-                    await self._copy_batch(batch)
+                if batch[0].name.first > reached + 1:
+                    reached = self._reached()  # the target may have what lies between
+                    if batch[0].name.first > reached + 1:
+                        return
+                if await self._copy_batch(batch):
+                    reached = max(reached, batch[-1].name.last)
 
         base = self._base_revision
         later = [batch for batch in batches if batch[-1].name.last > base]
         earlier = [[batch] for batch in batches if batch[-1].name.last <= base]
         await for_each([later, *earlier], in_order, self._transfers.at_once)
 
-    async def _copy_batch(self, parts: Span) -> None:
+    async def _copy_batch(self, parts: Span) -> bool:
+        """Copy log objects as one. Return False if one is damaged or gone."""
         transfers = self._transfers
         store = self.source.store
         name = LogName.joined([part.name for part in parts])
@@ -317,9 +336,10 @@ class FolderCopy:
             await for_each(range(len(parts)), read, transfers.at_once)
             if all(contents):
                 await transfers.write(str(name), b"".join(contents), replace=replace)
-        if all(part.name in self.source.sizes for part in parts):
+        if is_copied := all(part.name in self.source.sizes for part in parts):
             self.target.add(name, size)
             self.copied += len(parts)
+        return is_copied
 
 
 def _is_too_long(log: Sequence[LogObject]) -> bool:

@@ -7,7 +7,7 @@ See Note [The order of a copy] in ``folder.py``.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable
-from contextlib import nullcontext, suppress
+from contextlib import suppress
 from datetime import datetime
 
 from attrs import define, evolve, field
@@ -28,11 +28,12 @@ from e2d.interfaces import (
     RemovalDenied,
     StoreError,
 )
+from e2d.interfaces.progress import ShowProgress, no_progress
 from e2d.snapshots.reading.backup_store import BackupStore
 from e2d.snapshots.reading.outline import outline_of
 from e2d.snapshots.stores.listing import listed_as
 from e2d.snapshots.stores.objects import read_document
-from e2d.snapshots.writing.copy.folder import FolderCopy, Holdings, ProgressBar
+from e2d.snapshots.writing.copy.folder import FolderCopy, Holdings
 from e2d.snapshots.writing.copy.snapshots import copy_snapshot, update_marks
 from e2d.snapshots.writing.copy.transfers import Transfers
 from e2d.support.services import for_each
@@ -114,7 +115,7 @@ class CopyRun:
     transfers: Transfers
     is_way_back: bool = False
     prune: Callable[[SnapshotName], Awaitable[None]] | None = None
-    _progress: ProgressBar = lambda _total: nullcontext(lambda _done: None)
+    _progress: ShowProgress = no_progress
     problems: list[Problem] = field(factory=list, init=False)
     folders: list[FolderCopy] = field(factory=list, init=False)
     advanced: dict[ClusterFolder, ClusterHeartbeat] = field(factory=dict, init=False)

@@ -31,8 +31,8 @@ MUTANTS = {
     ),
     "the log goes on behind a hole": (
         FOLDER,
-        "if batch[0].name.first <= self._reached() + 1:",
-        "if True:",
+        "reached = self._reached()  # the",
+        "reached = batch[0].name.first  # the",
     ),
     "the heartbeat comes first": (
         RUN,

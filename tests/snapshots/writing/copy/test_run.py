@@ -1,6 +1,7 @@
 """What one run copies, leaves alone and refuses."""
 
 import json
+from contextlib import nullcontext
 
 from attrs import evolve
 
@@ -64,6 +65,19 @@ class SourceTests(Case):
     """Nothing that happens to the source spoils the copy."""
 
     @slow
+    def test_many_batches(self) -> None:
+        """The target's log is not searched again for each object that is added."""
+        self.patch(folder, "HELD_BYTES", 1)
+        searches = []
+        chain_from = folder.chain_from
+        self.patch(
+            folder, "chain_from", lambda *a: searches.append(a) or chain_from(*a)
+        )
+        self.target.content.clear()
+        self.assert_whole(self.world.copy())
+        self.assertGreater(len(self.world.copied_log()), 5)
+        self.assertEqual(len(searches), 2)
+
     def test_one_object_for_each_run(self) -> None:
         """Small objects are joined, and a merged one is not copied again."""
         self.world.copy()
@@ -287,6 +301,17 @@ class WayBackTests(Case):
         for name in self.source.content:
             spoil(self.source, name)
         self.assert_whole(self.world.copy_back())
+
+    def test_progress(self) -> None:
+        """Reading the target has a bar, which goes through all of its backups."""
+        bars = {}
+
+        def progress(label, total):
+            return nullcontext(bars.setdefault(label, [total]).append)
+
+        self.world.copy(self.target, self.source, is_way_back=True, progress=progress)
+        total, *steps = bars["checking the target"]
+        self.assertEqual((len(steps), steps[-1]), (1 + len(self.world.names()), total))
 
     def test_no_replacement(self) -> None:
         """Damage that remains is named, and not deleted."""
