@@ -26,7 +26,7 @@ from e2d.config.loading import Loaded
 from e2d.config.own_address import ON_LOOPBACK
 from e2d.host.address import remember_address
 from e2d.host.facts import host_with
-from e2d.interfaces import ClusterChangeRefused, IDaemonReactor
+from e2d.interfaces import ClusterChangeRefused, IDaemonReactor, ReportProgress
 from e2d.loop.membership_changes import StepRefused
 from e2d.loop.recovery_orders import RecoveryOrders
 from e2d.model import JobKind, RestorePhase, StoreState
@@ -117,18 +117,21 @@ class OfflineNode:
                 return situation
             await deferLater(self._reactor, _POLL_SECONDS)
 
-    async def carry_out(self, notify: Callable[[str], None]) -> int:
+    async def carry_out(
+        self, notify: Callable[[str], None], report: ReportProgress
+    ) -> int:
         """
         Carry out the ordered restore; withdraw the order if it fails or is interrupted.
 
         :param notify: called with a message about what the restore waits for.
+        :param report: called with the progress of preparing the data.
         :return: the cluster's new generation.
         :raises ClusterChangeRefused: nothing was restored.
         """
         runner = self._loop.recovery
         try:
             while not runner.restores:
-                await finish_first(self._turn(await self._observe(), notify))
+                await finish_first(self._turn(await self._observe(), notify, report))
         except StepRefused as error:
             raise ClusterChangeRefused(str(error)) from None
         finally:
@@ -188,7 +191,12 @@ class OfflineNode:
             else:
                 return situation
 
-    async def _turn(self, situation: Situation, notify: Callable[[str], None]) -> None:
+    async def _turn(
+        self,
+        situation: Situation,
+        notify: Callable[[str], None],
+        report: ReportProgress,
+    ) -> None:
         problem = _problem(situation)
         if problem is not None and situation.recovery.local.proposal is None:
             raise ClusterChangeRefused(Advice("nothing was restored: ", problem))
@@ -199,6 +207,9 @@ class OfflineNode:
             return
         if awaits is not None:
             notify(awaits.reason)
+        job = situation.observation.jobs.get(JobKind.RESTORE)
+        if job is not None and job.running:
+            report(job.progress)
         await deferLater(self._reactor, _POLL_SECONDS)
 
 

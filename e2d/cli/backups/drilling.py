@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from functools import partial
 from socket import gethostname
 from tempfile import gettempdir
@@ -13,10 +13,10 @@ import click
 
 from e2d.archive.errors import ArchiveError
 from e2d.archive.refusals import NotRestorable
+from e2d.cli.daemon.following import Progress
 from e2d.cli.terminal import Failed
 from e2d.config.configuration import Configuration
-from e2d.interfaces import ISnapshotStore, JobFailed, ReportProgress, StoreError
-from e2d.model import JobProgress
+from e2d.interfaces import ISnapshotStore, JobFailed, StoreError
 from e2d.snapshots.building import drill_directory
 from e2d.snapshots.reading.choosing import Backup
 from e2d.snapshots.reading.encryption_keys import load_keys
@@ -70,7 +70,8 @@ async def drill_by_hand(
             pauses=False,
         )
         try:
-            result = await drill.run(fetcher, backup, stage_printer())
+            with closing(Progress()) as stages:
+                result = await drill.run(fetcher, backup, stages.report)
         except (DrillSkipped, JobFailed) as error:
             if folder and not isinstance(error, DrillSkipped):
                 await history.failed(
@@ -137,15 +138,3 @@ def _directory(configuration: Configuration, stack: ExitStack) -> str:
         problem = explain_error(error, "TMPDIR", "prepare the drill")
         raise Failed(problem) from None
     return os.path.join(parent, "drill")
-
-
-def stage_printer() -> ReportProgress:
-    """Make a progress callback that prints each stage of a job once."""
-    shown = set()
-
-    def show(progress: JobProgress) -> None:
-        if progress.stage not in shown:
-            shown.add(progress.stage)
-            click.echo(printable(progress.stage), err=True)
-
-    return show

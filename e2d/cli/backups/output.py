@@ -102,4 +102,7 @@ def progress_bar(label: str, total: int) -> Iterator[Callable[[int], None]]:
         bar = stack.enter_context(
             click.progressbar(length=total, label=label, file=sys.stderr, width=30)
         )
-        yield advance
+        try:
+            yield advance
+        finally:
+            shown = total  # a cancelled thread must not hide the cursor again

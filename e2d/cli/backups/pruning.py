@@ -160,7 +160,8 @@ class _Run:
             if due:
                 self._confirm(_expired_subject(due))
             listed = [stored.name for stored in catalogue.snapshots]
-            pruning = await pruner.remove_with_note(due, listed)
+            with progress_bar("removing", len(due)) as progress:
+                pruning = await pruner.remove_with_note(due, listed, progress)
         pruning.errors += [error for batch in expired for error in batch.errors]
         pruning.errors += [StoreError(_FORKED.format(lineage)) for lineage in forked]
         pruning.is_finished = all(batch.is_finished for batch in expired)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Sequence
+from contextlib import closing
 from functools import partial, wraps
 from typing import TYPE_CHECKING, Any
 
@@ -388,23 +389,30 @@ async def _follow(daemon: DaemonClient, taken: RecoveryAnswer) -> Document:
     def judge(status: Status) -> Document | Pending:
         if (outcome := _outcome(status, taken)) is not None:
             return {**taken.sent, **outcome}
-        if status.plan.cancels_recovery:
-            return Pending()  # the reason follows as the error
-        if status.plan.code == "E2D-H24" and status.plan.remedy:  # it needs a person
-            reasons.tell(Advice(status.plan.reason, "; ", status.plan.remedy))
-        elif status.recovery.waits_for or not status.jobs:
-            reasons.tell(status.recovery.waits_for or status.plan.reason)
-        if status.jobs:
-            jobs.tell(job_row(status.jobs[0]))
+        if not status.plan.cancels_recovery:  # else the reason follows as the error
+            _tell(status, reasons, jobs)
         return Pending()
 
     try:
-        return await poll_status(daemon, judge, every=_POLL_SECONDS)
+        with closing(jobs):
+            return await poll_status(daemon, judge, every=_POLL_SECONDS)
     except Unreachable as error:
         stands = Advice(
             "e2d has saved the request and may still carry it out; ", _ADVICE
         )
         raise Unreachable(Advice(f"{error.message}. ", stands)) from None
+
+
+def _tell(status: Status, reasons: Progress, jobs: Progress) -> None:
+    if not status.jobs:
+        jobs.close()
+    if status.plan.code == "E2D-H24" and status.plan.remedy:  # it needs a person
+        reasons.tell(Advice(status.plan.reason, "; ", status.plan.remedy))
+    elif status.recovery.waits_for or not status.jobs:
+        reasons.tell(status.recovery.waits_for or status.plan.reason)
+    if status.jobs:
+        job = status.jobs[0]
+        jobs.tell(job_row(job), job.done_bytes, job.total_bytes)
 
 
 def _outcome(status: Status, order: RecoveryAnswer) -> Document | None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from contextlib import suppress
+from contextlib import closing, suppress
 from typing import TYPE_CHECKING
 
 import click
@@ -208,7 +208,8 @@ class RestoreByHand:
         report = Progress().tell
 
         async def follow(taken: RecoveryPreview) -> Document:
-            generation = await node.carry_out(report)
+            with closing(Progress()) as stages:
+                generation = await node.carry_out(report, stages.report)
             return {
                 **preview_document(taken),
                 "generation": generation,

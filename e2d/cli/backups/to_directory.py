@@ -18,7 +18,7 @@ import os
 import re
 import secrets
 from collections.abc import AsyncIterator, Collection, Iterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, closing
 from datetime import UTC, datetime
 from functools import partial
 from glob import glob
@@ -35,11 +35,11 @@ from e2d.cli.backups.applications import (
     Applications,
 )
 from e2d.cli.backups.cluster_reset import reset_steps
-from e2d.cli.backups.drilling import stage_printer
 from e2d.cli.backups.logins import read_users
 from e2d.cli.backups.restore_by_hand import fetch_given
 from e2d.cli.backups.swapping import EtcdSetup, SetupFinder
 from e2d.cli.backups.users import chosen_keys_warning
+from e2d.cli.daemon.following import Progress
 from e2d.cli.init.distributions import Distribution
 from e2d.cli.init.etcd_processes import is_on, number_in
 from e2d.cli.terminal import Failed, WrongUsage, echo, print_note
@@ -303,7 +303,8 @@ class RestoreToDirectory:
             old_directory=setup.flags.get("data-dir"),
         )
         assert line is not None
-        data = await restorer.prepare(request, stage_printer())
+        with closing(Progress()) as stages:
+            data = await restorer.prepare(request, stages.report)
         self._require_fit(data.database_bytes, setup)
         return line, data
 

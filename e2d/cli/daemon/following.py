@@ -14,11 +14,11 @@ from __future__ import annotations
 
 import math
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator
-from contextlib import contextmanager, nullcontext, suppress
+from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from typing import IO, TYPE_CHECKING, Any, Protocol
 
 import click
-from attrs import define, frozen
+from attrs import define, field, frozen
 
 from e2d.advice import Advice, filled
 from e2d.cli.terminal import Failed, Unreachable, echo
@@ -26,6 +26,7 @@ from e2d.cluster.wording import without_progress
 
 if TYPE_CHECKING:
     from e2d.interfaces import IDaemonReactor
+    from e2d.model import JobProgress
     from e2d.status.document import Status
 
 
@@ -57,19 +58,43 @@ class Pending:
 
 @define
 class Progress:
-    """Prints progress messages, except those that change only a duration or a size."""
+    """
+    Prints progress messages, except those that change only a duration or a size.
+
+    On a terminal, a stage that is counted gets a bar below its message.
+    """
 
     _last: str = ""
+    _bar: ExitStack = field(factory=ExitStack, init=False)
+    _advance: Callable[[int], None] | None = field(default=None, init=False)
 
-    def tell(self, text: str) -> None:
+    def tell(
+        self, text: str, done: int | None = None, total: int | None = None
+    ) -> None:
         """
         Print a progress line, unless it repeats the last apart from durations and
         sizes. A countdown, such as ``(25 s left)``, is printed every ten seconds.
         """
         words = without_progress(text)
         if words != self._last:
+            self.close()
+            self._advance = None
             echo(text, err=True)
         self._last = words
+        if total and done is not None:
+            from e2d.cli.backups.output import progress_bar
+
+            if self._advance is None:
+                self._advance = self._bar.enter_context(progress_bar("", total))
+            self._advance(done)
+
+    def report(self, progress: JobProgress) -> None:
+        """Tell the stage of a job in this process, and how far it has come."""
+        self.tell(progress.stage, progress.done_bytes, progress.total_bytes)
+
+    def close(self) -> None:
+        """End the bar, if there is one."""
+        self._bar.close()
 
 
 class _Daemon(Protocol):

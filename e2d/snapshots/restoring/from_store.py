@@ -66,7 +66,10 @@ class StoredBackups:
 
             def on_fetched(done: int) -> None:
                 self._work.require_space_to_fetch(done, total)
-                progress(JobProgress(stage, done, total and max(done, total)))
+                if total is None or done <= total:
+                    progress(JobProgress(stage, done, total))
+                else:  # nothing says how much the change log will add
+                    progress(JobProgress("replaying the change log", done - total))
 
             await self._threads.run(partial(on_fetched, 0))
             try:

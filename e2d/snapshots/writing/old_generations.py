@@ -14,7 +14,7 @@ an interrupted upload, and the next run goes on from a listing.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from datetime import datetime
 from itertools import batched
@@ -233,12 +233,10 @@ async def remove_generation(
                     await store.remove(name)
         done += len(names)
         progress(done)
-
-    def with_progress() -> Iterator[SnapshotName]:
-        for number, name in enumerate(removal.snapshots, done + 1):
-            yield name
-            progress(number)
-
-    pruning = await pruner.remove(with_progress(), removal.replacement.listed)
+    pruning = await pruner.remove(
+        removal.snapshots,
+        removal.replacement.listed,
+        lambda more: progress(done + more),
+    )
     pruning.is_finished = removal.is_all
     return pruning

@@ -181,36 +181,42 @@ class Pruner:
         return total
 
     async def remove(
-        self, names: Iterable[SnapshotName], listed: Sequence[SnapshotName] = ()
+        self,
+        names: Iterable[SnapshotName],
+        listed: Sequence[SnapshotName] = (),
+        progress: Callable[[int], None] = lambda _done: None,
     ) -> Pruning:
         """
         Remove backups that no mark keeps; give up when several removals in a row fail.
 
         :param listed: the store's snapshots, which show that a keep has ended.
+        :param progress: called with the number of backups that are done.
         :return: the backups that were removed, and the errors.
         """
         pruning = Pruning()
         in_a_row = 0
-        for name in names:
+        for done, name in enumerate(names, 1):
             try:
-                if not await self._remove(name, listed):
-                    continue
+                if await self._remove(name, listed):
+                    pruning.removed.append(name)
+                    in_a_row = 0
             except StoreError as error:
                 pruning.errors.append(error)
                 in_a_row += 1
                 if in_a_row > _MAX_COMMAND_FAILURES:
                     break
-            else:
-                pruning.removed.append(name)
-                in_a_row = 0
+            progress(done)
         return pruning
 
     async def remove_with_note(
-        self, names: Sequence[SnapshotName], listed: Sequence[SnapshotName] = ()
+        self,
+        names: Sequence[SnapshotName],
+        listed: Sequence[SnapshotName] = (),
+        progress: Callable[[int], None] = lambda _done: None,
     ) -> Pruning:
         """Remove backups, and list them in ``pruned.json`` so no loss is reported."""
         problem = await self._note(names)
-        pruning = await self.remove(names, listed)
+        pruning = await self.remove(names, listed, progress)
         if problem and (problem := await self._note(pruning.removed)):  # it was full
             pruning.unnoted = problem
         return pruning

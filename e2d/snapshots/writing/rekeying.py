@@ -6,7 +6,7 @@ import hashlib
 import os
 import secrets
 from collections.abc import Awaitable, Callable, Sequence
-from contextlib import AbstractContextManager, nullcontext, suppress
+from contextlib import suppress
 from datetime import datetime
 from functools import cache
 from math import inf
@@ -34,6 +34,7 @@ from e2d.archive.sealing import KEY_BYTES, ByteReader, Sealer, WrappedKey, unsea
 from e2d.archive.segments import Segment
 from e2d.cluster.recovery.watching import LONG_INTERVAL
 from e2d.interfaces import BlockingReader, ISnapshotStore, ObjectMissing, StoreError
+from e2d.interfaces.progress import ShowProgress, no_progress
 from e2d.snapshots.reading.backup_store import BackupStore
 from e2d.snapshots.reading.change_log import LogReader
 from e2d.snapshots.reading.choosing import BackupChooser
@@ -47,7 +48,6 @@ from e2d.snapshots.stores.read_ahead import BYTES_PER_CALL
 from e2d.snapshots.writing.heartbeats import STALL_SECONDS
 from e2d.support.files import NoRoom, require_room_beside
 
-type _Progress = Callable[[str, int], AbstractContextManager[Callable[[int], None]]]
 _Name = SnapshotName | LogName
 
 _DECLINED = "{}: it has no signature that can be checked, and signing it was declined"
@@ -80,7 +80,7 @@ class Rekeyer:
     _describe: Callable[[ArchiveError], str] = str
 
     async def rekey_all(
-        self, progress: _Progress = lambda *_: nullcontext(lambda _done: None)
+        self, progress: ShowProgress = no_progress
     ) -> tuple[list[str], list[str]]:
         """
         Switch all backups in the store to the configured encryption and signing keys.
@@ -114,7 +114,7 @@ class Rekeyer:
         self,
         names: Sequence[_Name],
         log: Sequence[LogObject],
-        progress: _Progress,
+        progress: ShowProgress,
         changed: list[SnapshotName],
         problems: list[str],
     ) -> None:
