@@ -83,6 +83,7 @@ Go e2d has.
 Anchors, aliases and merge keys (``<<``) work. A file is UTF-8, UTF-16 or UTF-32. It may
 have 1 MiB and 10,000 values. Only its first document that holds something is read.
 After 100 errors, an unknown key gets no suggestion, and stops every command.
+Files that it names cannot be pipes or devices; those of ``-c`` and ``--key`` can.
 """
 
 _FLAGS = """\

@@ -188,6 +188,7 @@ def _check_certificates(configuration: Configuration) -> None:
     :raises WrongUsage: a file can't be read, so no member would answer.
     """
     from e2d.etcd.client.access import client_tls
+    from e2d.support.files import open_regular
 
     if not configuration.tls_stage.uses_tls or not (tls := client_tls(configuration)):
         return
@@ -196,7 +197,7 @@ def _check_certificates(configuration: Configuration) -> None:
         pair = tls.cert, tls.key  # only a node has the peer's to fall back on
     for path in filter(None, (tls.ca, *pair)):
         try:
-            os.close(os.open(path, os.O_RDONLY | os.O_NONBLOCK))
+            os.close(open_regular(path, os.O_RDONLY))
         except OSError as error:
             raise WrongUsage(
                 f"could not read {os.path.abspath(path)}: {error.strerror}; check"

@@ -26,7 +26,7 @@ from twisted.internet.task import deferLater
 
 from e2d.archive.bbolt.reader import BboltError, open_database
 from e2d.interfaces import EtcdError, IEtcdClient
-from e2d.support.files import database_in, reader_of
+from e2d.support.files import database_in, open_regular, reader_of
 
 MOST_KEYS = 2000
 """The most keys in one range request. Larger pages are no faster."""
@@ -112,7 +112,7 @@ class PageLimit:
         if self._data_directory is None:
             raise OSError("a backup agent does not read etcd's files")
         largest = [0] * MOST_KEYS
-        with open(database_in(self._data_directory), "rb") as file:
+        with open(database_in(self._data_directory), "rb", opener=open_regular) as file:
             database = open_database(reader_of(file))
             pages = range(database.meta.page_count)
             for first in pages[::_HEADERS_AT_ONCE]:

@@ -42,7 +42,7 @@ from e2d.gossip.rejoin.service import RejoinService
 from e2d.gossip.service import GossipService, UnreachedPeers
 from e2d.interfaces import IDaemonReactor
 from e2d.model import Address, Announcement, NodeID, NodeName, NodeStatus
-from e2d.support.files import RunInPool
+from e2d.support.files import RunInPool, open_regular
 from e2d.support.machine.clock import wall_clock
 from e2d.support.machine.threads import ShrinkingThreadPool
 from e2d.support.services import ResourceService
@@ -304,7 +304,7 @@ def _read_keys(configuration: Configuration) -> tuple[bytes, ...]:
 
 def _read_key_file(key: str, path: str) -> bytes:
     try:
-        with open(path, "rb") as file:
+        with open(path, "rb", opener=open_regular) as file:
             return file.read(_KEY_FILE_BYTES)
     except OSError as error:
         raise RingKeyError(f"{key}: {path}: {error.strerror}") from None

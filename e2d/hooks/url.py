@@ -19,7 +19,7 @@ from e2d.hooks.delivery import HookFailed
 from e2d.interfaces import IDaemonReactor
 from e2d.status.events import Event, event_document, one_line
 from e2d.support.connections import tls_problem
-from e2d.support.files import RunInPool
+from e2d.support.files import RunInPool, open_regular
 from e2d.support.web import RequestFailed, Servers
 
 _SERVER = "the hook's host"
@@ -79,7 +79,7 @@ def read_url(hook: Hook) -> str:
     """
     assert hook.url_file is not None
     try:
-        with open(hook.url_file, "rb") as file:
+        with open(hook.url_file, "rb", opener=open_regular) as file:
             url = first_line(file.read(8 * MAX_URL_LENGTH)).partition("\r")[0].strip()
     except OSError as error:
         raise HookFailed(

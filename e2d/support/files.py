@@ -36,8 +36,6 @@ _REMEDIES = {
 _FEW_INODES = 8
 """Fewer free inodes count as none: the failed program may have deleted its files."""
 
-_OPEN_FLAGS = os.O_CLOEXEC | os.O_NOFOLLOW
-
 _MIB = 1024 * 1024
 
 ETCD_RESERVE_BYTES = 256 * _MIB
@@ -65,6 +63,13 @@ class NoRoom(OSError):
         return f"{self.filename}: {self.strerror}: {advice}"
 
 
+class NotRegularFile(OSError):
+    """A path leads to a pipe, a socket or a device, where e2d needs a file."""
+
+    def __init__(self, path: str) -> None:
+        super().__init__(errno.ENXIO, "it is not a regular file", path)
+
+
 class RunInPool(Protocol):
     """Runs a blocking function in a thread, and returns its result or error."""
 
@@ -87,6 +92,8 @@ def explain_error(error: OSError, path: str, action: str) -> Problem:
         remedy = cause.remedy(filename)
     if error.errno in (errno.ENOENT, errno.EEXIST) and _is_dangling(filename):
         remedy = "this symbolic link leads to nothing: mount its disk, or remove it"
+    if isinstance(error, NotRegularFile):
+        remedy = "a pipe, a socket or a device is not allowed here: move it away"
     if lacks_inodes_for(error, filename):
         remedy = f"{NO_INODES}: {INODES_REMEDY}"
     return Problem(f"{filename}: could not {action}: {reason}", remedy)
@@ -251,6 +258,32 @@ def chown_like(path: str, directory: str) -> None:
             os.lchown(path, owner.st_uid, owner.st_gid)
 
 
+def open_regular(path: str, flags: int) -> int:
+    """
+    An ``opener`` for `open` that never waits for a pipe. A new file gets mode 0600.
+
+    It is for all files but those on the command line, where pipes are allowed.
+
+    :raises NotRegularFile: it is a pipe, a socket or a device. `open` itself refuses a
+        directory.
+    """
+    try:
+        descriptor = os.open(path, flags | os.O_NONBLOCK, 0o600)
+    except OSError as error:
+        if error.errno == errno.ENXIO:  # a socket, or a pipe that nobody reads: open(2)
+            raise NotRegularFile(path) from None
+        raise
+    if stat.S_IFMT(os.fstat(descriptor).st_mode) not in (stat.S_IFREG, stat.S_IFDIR):
+        os.close(descriptor)
+        raise NotRegularFile(path)
+    os.set_blocking(descriptor, True)
+    return descriptor
+
+
+def _open_without_link(path: str, flags: int) -> int:
+    return open_regular(path, flags | os.O_NOFOLLOW)
+
+
 def read_file(path: str, limit: int) -> bytes | None:
     """
     Read a small file; None if there is none.
@@ -261,14 +294,12 @@ def read_file(path: str, limit: int) -> bytes | None:
     :raises ValueError: it is longer, or no regular file.
     """
     try:
-        descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK | _OPEN_FLAGS)
+        with open(path, "rb", opener=_open_without_link) as file:
+            content = file.read(limit + 1)
     except FileNotFoundError:
         return None
-    if not stat.S_ISREG(os.fstat(descriptor).st_mode):
-        os.close(descriptor)
-        raise ValueError("it is not a regular file")
-    with os.fdopen(descriptor, "rb") as file:
-        content = file.read(limit + 1)
+    except (NotRegularFile, IsADirectoryError):
+        raise ValueError("it is not a regular file") from None
     if len(content) > limit:
         raise ValueError(f"it is longer than {limit} bytes")
     return content
@@ -310,12 +341,10 @@ def write_file(path: str, content: bytes) -> None:
     """
     directory, name = os.path.split(path)
     temporary = os.path.join(directory, f".{name}.tmp")
-    flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC | _OPEN_FLAGS
-    descriptor = os.open(temporary, flags, 0o600)
-    with os.fdopen(descriptor, "wb") as file:
+    with open(temporary, "wb", opener=_open_without_link) as file:
         file.write(content)
         file.flush()
-        os.fsync(descriptor)
+        os.fsync(file.fileno())
     os.rename(temporary, path)
     sync_directory(directory)
 

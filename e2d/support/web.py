@@ -54,7 +54,7 @@ from e2d.support.connections import (
     is_cancellation,
     is_outside_idna,
 )
-from e2d.support.files import RunInPool
+from e2d.support.files import RunInPool, open_regular
 from e2d.support.machine.host_cas import host_cas
 from e2d.support.machine.verification import GoVerification
 
@@ -130,7 +130,7 @@ class Servers:
         if not path:
             return _trusting_host_cas(host)
         try:
-            with open(path, "rb") as file:
+            with open(path, "rb", opener=open_regular) as file:
                 cas = certificates_in(file.read(_MAX_CA_BYTES))
         except (OSError, ValueError):
             raise RequestFailed(

@@ -3,12 +3,19 @@
 from __future__ import annotations
 
 import os
+import stat
 from contextlib import chdir
 from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.support.files import NoRoom, read_file, require_room_beside
+from e2d.support.files import (
+    NoRoom,
+    NotRegularFile,
+    open_regular,
+    read_file,
+    require_room_beside,
+)
 from tests.harness.machines.disks import mount_disk
 
 
@@ -23,6 +30,29 @@ class ReadFileTests(SynchronousTestCase):
         error = self.assertRaises(ValueError, read_file, str(directory), 10)
         self.assertEqual("it is not a regular file", str(error))
         self.assertEqual(before, os.listdir("/proc/self/fd"))
+
+
+class OpenRegularTests(SynchronousTestCase):
+    """`open_regular`."""
+
+    def test_refused(self) -> None:
+        """Pipes, sockets and devices are refused at once, and nothing stays open."""
+        pipe, socket = self.mktemp(), self.mktemp()
+        os.mkfifo(pipe)
+        os.mknod(socket, stat.S_IFSOCK | 0o600)
+        before = os.listdir("/proc/self/fd")
+        for path in (pipe, socket, os.devnull):
+            for flags in (os.O_RDONLY, os.O_WRONLY):
+                error = self.assertRaises(NotRegularFile, open_regular, path, flags)
+                self.assertEqual(error.filename, path)
+        self.assertEqual(before, os.listdir("/proc/self/fd"))
+
+    def test_link(self) -> None:
+        """A symbolic link to a file is followed."""
+        link = Path(self.mktemp())
+        link.symlink_to(__file__)
+        with open(link, "rb", opener=open_regular) as file:
+            self.assertEqual(file.read(), Path(__file__).read_bytes())
 
 
 class RoomTests(SynchronousTestCase):

@@ -18,7 +18,7 @@ from e2d.archive.bbolt.reader import BboltError, open_database
 from e2d.archive.rows import key_in
 from e2d.cluster.etcd_keys import INITIALIZE_SUFFIX, KUBERNETES_SUFFIX
 from e2d.cluster.leases import MARK_SECONDS
-from e2d.support.files import database_in, reader_of
+from e2d.support.files import database_in, open_regular, reader_of
 
 KUBERNETES_WARNING = """\
 WARNING: Kubernetes goes back, but the data in its volumes does not. Jobs that ran since
@@ -99,7 +99,10 @@ def applications_in(file: BinaryIO) -> Applications:
 
 def member_has(ending: bytes, data_dir: str) -> bool | None:
     """Whether a member has had a key with this end; None if it is not known. Blocks."""
-    with suppress(OSError), open(database_in(data_dir), "rb") as file:
+    with (
+        suppress(OSError),
+        open(database_in(data_dir), "rb", opener=open_regular) as file,
+    ):
         return _has_key(file, ending)
     return None
 

@@ -30,7 +30,7 @@ from e2d.snapshots.opening import make_store
 from e2d.snapshots.reading.choosing import Backup
 from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.support.deadlines import TimedOut, within
-from e2d.support.files import database_in, reader_of
+from e2d.support.files import database_in, open_regular, reader_of
 from e2d.support.machine.threads import SnapshotThreads
 from e2d.undo.temporary_files import UndoError, require_space, scratch_file
 
@@ -175,7 +175,7 @@ def _stale_for_member(configuration: Configuration) -> list[str]:
     """Run `stale_files` on this node's data, if it has any. Blocks."""
     with (
         suppress(FileNotFoundError),
-        open(database_in(configuration.data_dir), "rb") as file,
+        open(database_in(configuration.data_dir), "rb", opener=open_regular) as file,
     ):
         return list(stale_files(configuration, read_users(file)))
     return []

@@ -40,7 +40,7 @@ from e2d.interfaces import (
 from e2d.model.tls_stage import TLSStage
 from e2d.snapshots.reading.choosing import Backup
 from e2d.snapshots.restoring.fetching import SnapshotFetcher
-from e2d.support.files import database_in
+from e2d.support.files import database_in, open_regular
 from e2d.support.machine.threads import SnapshotThreads
 from e2d.undo.sources import look_at_cluster
 
@@ -80,7 +80,7 @@ async def describe_clients(
         try:
             folder = (await look_at_cluster(pool.reactor, client, progress_bar)).folder
             # etcd's API does not show whether a password differs.
-            with open(database, "rb") as file:
+            with open(database, "rb", opener=open_regular) as file:
                 current = _read_steady(file)
         except (EtcdError, OSError, BboltError) as error:
             reason = (
@@ -129,7 +129,7 @@ def _check_file(
     """
     if path is None:
         return []
-    with suppress(OSError, BboltError), open(path, "rb") as file:
+    with suppress(OSError, BboltError), open(path, "rb", opener=open_regular) as file:
         auth = auth or read_users(file).auth  # there was no room to unpack it
     warning = [] if auth is None else chosen_keys_warning(auth)
     declared = configuration.etcd.auth

@@ -21,7 +21,7 @@ from e2d.pki.certificates import EXTENSION_ERRORS, certificates_in, names_of
 from e2d.pki.chains import allows_use, find_chains, issuers_of, may_sign, trusted_in
 from e2d.pki.issuing import CLIENT_AUTH, Authority
 from e2d.pki.keys import PrivateKey, belongs_to, load_key
-from e2d.support.files import chown_like, sync_directory
+from e2d.support.files import NotRegularFile, chown_like, open_regular, sync_directory
 
 _MAX_FILE_BYTES = 1024 * 1024
 """The largest PEM file that is read: four times a bundle of all public CAs."""
@@ -47,15 +47,13 @@ def read_pem(path: str) -> CertificateFile:
     """
     Read a PEM file. An error is reported in the result, not raised.
 
-    Symbolic links are allowed, because tools that renew certificates use them. With
-    O_NONBLOCK, opening a named pipe does not wait.
+    Symbolic links are allowed, because tools that renew certificates use them.
     """
     try:
-        descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
-        with os.fdopen(descriptor, "rb") as file:
-            if not stat.S_ISREG(os.fstat(descriptor).st_mode):
-                return CertificateFile(path=path, problem="is not a regular file")
+        with open(path, "rb", opener=open_regular) as file:
             content = file.read(_MAX_FILE_BYTES + 1)
+    except NotRegularFile:
+        return CertificateFile(path=path, problem="is not a regular file")
     except FileNotFoundError:
         return CertificateFile(path=path, problem="does not exist")
     except OSError as error:

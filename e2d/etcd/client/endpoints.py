@@ -21,6 +21,7 @@ from e2d.interfaces import IDaemonReactor
 from e2d.model import Address
 from e2d.pki.certificates import certificates_in
 from e2d.support.connections import TLSEndpoint, error_text, host_endpoint
+from e2d.support.files import open_regular
 from e2d.support.machine.verification import GoVerification
 
 _CIPHERS = b"HIGH:!aNULL:@SECLEVEL=1"
@@ -88,5 +89,5 @@ def endpoint_of(
 
 
 def _read(path: str) -> bytes:
-    with open(path, "rb") as file:
+    with open(path, "rb", opener=open_regular) as file:
         return file.read(_MAX_FILE_BYTES)

@@ -52,6 +52,7 @@ from e2d.interfaces import EtcdError, EtcdRefused
 from e2d.rpc.errors import is_auth_disabled, is_learner_refusal
 from e2d.rpc.methods import Metadata
 from e2d.support.deadlines import TimedOut, within
+from e2d.support.files import open_regular
 
 SHARED_TOKEN_SECONDS = 10.0
 """The greatest age, in seconds, at which a login token is reused for another member."""
@@ -102,7 +103,7 @@ class Login:
         if self.password is not None:
             return [self.password.reveal()]
         assert self.password_file is not None
-        with open(self.password_file, "rb") as file:
+        with open(self.password_file, "rb", opener=open_regular) as file:
             content = file.read(_MAX_PASSWORD)
         line = first_line(content)
         text = content.decode(detect_encoding(content), "replace")

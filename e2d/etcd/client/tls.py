@@ -21,6 +21,8 @@ import os
 
 from attrs import frozen
 
+from e2d.support.files import open_regular
+
 _MAX_FILE_BYTES = 1024 * 1024
 
 
@@ -70,7 +72,7 @@ class ClientTLS:
         from e2d.pki.certificates import expected_server_name  # noqa: PLC0415
 
         try:
-            with open(self.server_cert, "rb") as file:
+            with open(self.server_cert, "rb", opener=open_regular) as file:
                 content = file.read(_MAX_FILE_BYTES)
         except OSError:
             return host

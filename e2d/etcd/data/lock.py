@@ -10,7 +10,7 @@ from pathlib import Path
 
 from e2d.etcd.data.disk import disk_errors
 from e2d.interfaces import DataDirectoryError
-from e2d.support.files import make_directory
+from e2d.support.files import make_directory, open_regular
 
 _PRIVATE_MODE = 0o700
 _PID_BYTES = 20
@@ -140,7 +140,7 @@ def make_private(directory: str) -> None:
 def _lock(path: str) -> int:
     """Lock a file without waiting, write our pid into it, and return its descriptor."""
     flags = os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW
-    descriptor = os.open(path, flags, 0o600)
+    descriptor = open_regular(path, flags)
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         os.ftruncate(descriptor, 0)

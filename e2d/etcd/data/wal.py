@@ -37,6 +37,7 @@ from attrs import define, field, frozen
 from e2d.archive.bbolt.reader import BboltError
 from e2d.archive.rows import encode_varint, read_fields
 from e2d.model import ClusterID, MemberID
+from e2d.support.files import open_regular
 
 HEAD_BYTES = 64 * 1024
 """How many bytes of a WAL file are read for its header: far more than it needs."""
@@ -147,8 +148,7 @@ def names_in(directory: str) -> set[str]:
 @contextmanager
 def opened(path: str) -> Iterator[int]:
     """Open one of etcd's files for reading; the ``with`` block gets its descriptor."""
-    # With O_NONBLOCK, opening a named pipe does not wait.
-    descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
+    descriptor = open_regular(path, os.O_RDONLY)
     try:
         yield descriptor
     except OSError as error:
@@ -253,7 +253,7 @@ def first_torn_record(path: str) -> int | None:
 
     :return: None if etcd would keep all records up to the first length of zero.
     """
-    with open(path, "rb", buffering=BLOCK_BYTES) as file:
+    with open(path, "rb", buffering=BLOCK_BYTES, opener=open_regular) as file:
         file_bytes = os.fstat(file.fileno()).st_size
         offset = 0
         before = b""

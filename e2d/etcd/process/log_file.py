@@ -29,7 +29,7 @@ from twisted.logger import Logger
 from twisted.logger import LogLevel as Severity
 
 from e2d.etcd.process.log_lines import LINE_LIMIT_BYTES, LogLevel, LogLine, parse_line
-from e2d.support.files import RunInPool, spare_bytes
+from e2d.support.files import RunInPool, open_regular, spare_bytes
 from e2d.support.services import Repeater
 
 FILE_LIMIT_BYTES = 16 * 1024 * 1024
@@ -93,7 +93,7 @@ def open_log(path: str) -> int:
     :raises OSError: the log can't be opened.
     """
     flags = os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW
-    return os.open(path, flags, 0o600)
+    return open_regular(path, flags)
 
 
 @frozen(kw_only=True)
@@ -251,7 +251,7 @@ def copy_at_most(old: BinaryIO, new: BinaryIO, most_bytes: int) -> None:
 
 
 def _open_private(path: str, flags: int) -> int:
-    return os.open(path, flags | os.O_NOFOLLOW | os.O_CLOEXEC, 0o600)
+    return open_regular(path, flags | os.O_NOFOLLOW)
 
 
 @define(eq=False, repr=False)

@@ -23,7 +23,7 @@ from contextlib import suppress
 from attrs import define, field, frozen
 
 from e2d.etcd.process.command_line import LAUNCH_VARIABLE
-from e2d.support.files import database_in
+from e2d.support.files import database_in, open_regular
 
 LONGEST_PATH_BYTES = 4096
 """Linux' ``PATH_MAX``."""
@@ -362,7 +362,7 @@ def is_database_open(data_dir: str) -> bool | None:
     """Whether a process holds the lock of etcd's database; None if not known."""
     path = database_in(data_dir)
     try:
-        descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC | os.O_NOFOLLOW)
+        descriptor = open_regular(path, os.O_RDONLY | os.O_NOFOLLOW)
     except OSError:
         return None
     try:

@@ -22,7 +22,7 @@ from e2d.etcd.data.wal_commit import commit_whole_log
 from e2d.etcd.data.wal_tail import read_tail, read_torn_tail
 from e2d.interfaces import JobFailed, ReportProgress
 from e2d.model import JobProgress, SurvivorSource, format_id
-from e2d.support.files import database_in
+from e2d.support.files import database_in, open_regular
 
 _PIECE_BYTES = 16 * 1024 * 1024
 
@@ -43,7 +43,8 @@ def copy_survivor(
     :raises OSError: the disk failed.
     """
     copy = os.path.join(directory, "member")
-    with open(os.path.join(member, "snap", "db"), "rb") as database:
+    database_path = os.path.join(member, "snap", "db")
+    with open(database_path, "rb", opener=open_regular) as database:
         try:
             # This also makes an etcd wait that is started meanwhile.
             fcntl.flock(database, fcntl.LOCK_SH | fcntl.LOCK_NB)
@@ -123,6 +124,6 @@ def _files_of(member: str) -> list[str]:
 
 def _copy(path: str, target: str) -> Iterator[int]:
     """Copy a file, and yield the size of each piece."""
-    with open(path, "rb") as old, open(target, "xb") as new:
+    with open(path, "rb", opener=open_regular) as old, open(target, "xb") as new:
         while size := os.sendfile(new.fileno(), old.fileno(), None, _PIECE_BYTES):
             yield size

@@ -38,6 +38,7 @@ from e2d.pki.derived_keys import (
     derive_key,
     derive_original_key,
 )
+from e2d.support.files import open_regular
 
 _CACHED_FILES = 16
 """
@@ -190,7 +191,10 @@ def load_keys(
     recipient_files = _sealing_files(configuration)
     configured = dict.fromkeys([*recipient_files, ca] if ca else recipient_files)
     contents = {path: files.read(path) for path in configured}
-    contents |= {path: _read(path) for path in extra_files}
+    contents |= {
+        path: _read(path) if Path(path).is_file() else _read_pipe(path)
+        for path in extra_files
+    }
     readable = {
         path: _plain_pem(content)
         for path, content in contents.items()
@@ -385,14 +389,20 @@ def _passphrases(lines: Sequence[SecretLine]) -> tuple[Passphrase, ...]:
     return (*(Passphrase(line.text, salt) for line in lines), *misread)
 
 
-def _read(path: str) -> bytes:
+def _read(path: str, *, may_be_pipe: bool = False) -> bytes:
     try:
-        with open(path, "rb") as file:
+        with open(path, "rb", opener=None if may_be_pipe else open_regular) as file:
             return file.read(MAX_SECRET_BYTES)
     except OSError as error:
         problem = f"could not read this key file for snapshots: {error.strerror}"
         remedy = "check the path and its permissions"
         raise KeyFileError(path, problem, remedy) from None
+
+
+@lru_cache(_CACHED_FILES)
+def _read_pipe(path: str) -> bytes:
+    """Read a key from a pipe only once, however often a command loads its keys."""
+    return _read(path, may_be_pipe=True)
 
 
 @lru_cache(_CACHED_FILES)

@@ -34,10 +34,12 @@ from e2d.snapshots.stores.directory_names import TEMPORARY_SUFFIX, DirectoryName
 from e2d.snapshots.stores.listing import all_objects
 from e2d.snapshots.stores.objects import read_in_pool
 from e2d.support.files import (
+    NotRegularFile,
     RunInPool,
     chown_to_data_owner,
     explain_error,
     lacks_inodes_for,
+    open_regular,
     remove_file,
     require_room_beside,
     sync_directory,
@@ -122,10 +124,12 @@ class DirectoryStore:
 
         def opened() -> BlockingReader:
             try:
-                return _FileReader(open(path, "rb", buffering=0), path)
+                return _FileReader(
+                    open(path, "rb", buffering=0, opener=open_regular), path
+                )
             except FileNotFoundError:
                 raise ObjectMissing(f"{path}: there is no such file") from None
-            except PermissionError as error:
+            except (PermissionError, NotRegularFile) as error:
                 raise ObjectUnreadable(explain_error(error, path, "read")) from None
             except OSError as error:
                 raise StoreError(explain_error(error, path, "read")) from None
@@ -235,7 +239,8 @@ class DirectoryStore:
                 NamedTemporaryFile(
                     suffix=TEMPORARY_SUFFIX, prefix=".clock.", dir=directory
                 ) as new,
-                open(path, "rb") as old,  # without that, NFS may give a cached time
+                # Unless it is opened, NFS may give a cached time.
+                open(path, "rb", opener=open_regular) as old,
             ):
                 return os.fstat(new.fileno()).st_mtime - os.fstat(old.fileno()).st_mtime
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import os
 import socket
 from itertools import count
 from pathlib import Path
@@ -81,6 +82,19 @@ class LimitTests(DaemonTestCase):
         self.assertEqual(len(answers), 2000)
         self.assertIn(f"{starts} 1.0", answers[0])
         self.assertIn(f"{starts} 2.0", answers[-1])
+
+    @long
+    def test_pipes_in_data_directory(self, etcd: EtcdLine) -> None:
+        """A pipe in place of etcd's database or log is named, and e2d can stop."""
+        node = self.serving(etcd)
+        node.stop()
+        for path in (node.data / "e2d/etcd.log", node.data / "member/snap/db"):
+            path.unlink()
+            os.mkfifo(path)
+            node.start()
+            until("it is named", lambda: "not a regular file" in node.log())
+            self.assertEqual(node.stop(), 0)
+            path.unlink()
 
     @long
     def test_leaked_connections(self, etcd: EtcdLine) -> None:

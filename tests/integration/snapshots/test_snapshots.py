@@ -193,7 +193,13 @@ class CommandTests(DaemonTestCase):
         os.mkfifo(oldest)
         version = oldest.stem.rpartition("-")[2]
         words = ("-c", str(node.config), "--output", str(node.root / "out"))
-        node.start("snapshot", "fetch", version, *words, program=E2D)
+        # Let the store open the pipe, which stands for a disk that hangs amid a file.
+        script = (
+            "import os, runpy; from e2d.snapshots.stores import directory;"
+            " directory.open_regular = os.open;"
+            " runpy.run_module('e2d', run_name='__main__')"
+        )
+        node.start("snapshot", "fetch", version, *words, program=(E2D[0], "-c", script))
         # Opened for reading too, since that does not wait for a reader (fifo(7)).
         with oldest.open("r+b", buffering=0) as store:
             store.write(content[:8192])

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 
 from cryptography.hazmat.primitives.asymmetric import ed25519
@@ -120,6 +121,20 @@ class KeyTests(SynchronousTestCase):
             error = self.assertRaises(StoreError, self.loaded, text)
             self.assertIn(path, str(error))
             self.assertNotIn("planted", str(error))
+
+    def test_pipe(self) -> None:
+        """A pipe is refused in a configuration, but serves a command more than once."""
+        reading, writing = os.pipe()
+        self.addCleanup(os.close, reading)
+        os.write(writing, b"correct horse\n")
+        os.close(writing)
+        path = f"/dev/fd/{reading}"
+        text = f"snapshot: {{encryption: on, passphraseFile: {path}}}"
+        error = self.assertRaises(StoreError, self.loaded, text)
+        self.assertIn("not a regular file", str(error))
+        for alone in (False, True):
+            keys = self.loaded("kind: Configuration", path, alone=alone)
+            self.assertEqual(len(keys.passphrases), 1)
 
     def test_lost(self) -> None:
         """To open a snapshot one key is enough, and configured files may be missing."""

@@ -53,6 +53,13 @@ class DirectoryStoreTests(StoreContract, SynchronousTestCase):
         error = self.failureResultOf(Deferred.fromCoroutine(doing()), StoreError)
         return str(error.value)
 
+    def test_pipe(self) -> None:
+        """A pipe is unreadable: neither waited for, nor missing, nor empty."""
+        os.mkfifo(self.root / "head.json")
+        for call in (self.store.read("head.json", repr), self.store.age("head.json")):
+            error = self.failureResultOf(call, StoreError).value
+            self.assertRegex(str(error), "head.json: .* not a regular file")
+
     def test_age(self) -> None:
         """A file's age is measured against a new file, which does not stay."""
         self.successResultOf(self.store.write("a/b", b"x"))

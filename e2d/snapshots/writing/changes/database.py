@@ -17,7 +17,7 @@ from e2d.archive.segments import PIECE_BYTES
 from e2d.interfaces import EtcdRefused, IChangeSource
 from e2d.model import LeaseID
 from e2d.model.changes import Change, Changes, TakeChanges
-from e2d.support.files import RunInPool, reader_of
+from e2d.support.files import RunInPool, open_regular, reader_of
 
 
 @implementer(IChangeSource)
@@ -104,7 +104,7 @@ class DatabaseChanges:
 
         See Note [Locked database] in `e2d.etcd.data.database`.
         """
-        with open(self.path, "rb") as file:
+        with open(self.path, "rb", opener=open_regular) as file:
             read = reader_of(file)
             database = open_database(read, whole=True)
             result = question(database)

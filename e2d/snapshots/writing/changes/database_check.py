@@ -10,7 +10,7 @@ from e2d.archive.bbolt.page_check import PageCheck
 from e2d.archive.bbolt.reader import BboltError, open_database
 from e2d.archive.errors import ArchiveError
 from e2d.archive.rows import check_row
-from e2d.support.files import RunInPool, reader_of
+from e2d.support.files import RunInPool, open_regular, reader_of
 
 _BATCH_PAGES = 1024
 """The pages between two chances to cancel, which take some hundredths of a second."""
@@ -23,7 +23,9 @@ async def database_damage(path: str, run_in_pool: RunInPool) -> str | None:
     :raises OSError: the check could not be made, as when etcd has the file open.
     """
     try:
-        with await run_in_pool(lambda: open(path, "rb", buffering=0)) as file:
+        with await run_in_pool(
+            lambda: open(path, "rb", buffering=0, opener=open_regular)
+        ) as file:
             fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
             read = reader_of(file)
             meta = await run_in_pool(lambda: open_database(read).meta)

@@ -34,7 +34,7 @@ from e2d.snapshots.reading.change_log import name_of
 from e2d.snapshots.stores.objects import completing
 from e2d.snapshots.stores.stalls import unanswered
 from e2d.support.deadlines import finishes_within
-from e2d.support.files import NoRoom, RunInPool, require_room, spare_bytes
+from e2d.support.files import NoRoom, RunInPool, open_regular, require_room, spare_bytes
 
 MARGIN_BYTES = 64 * 1024 * 1024
 """
@@ -141,7 +141,7 @@ class Spool:
         with suppress(FileExistsError):
             os.mkdir(self.directory, 0o700)
         try:
-            with open(path, "wb", opener=_private) as file:
+            with open(path, "wb", opener=open_regular) as file:
                 file.writelines(pieces)
                 return Spooled(header, file.tell())
         except BaseException:  # the next start would delete all that is behind it
@@ -214,12 +214,8 @@ class _Draft(SpooledTemporaryFile[bytes]):
 
 
 def _read(path: str) -> Iterator[bytes]:
-    with open(path, "rb") as file:
+    with open(path, "rb", opener=open_regular) as file:
         yield from iter(partial(file.read, PIECE_BYTES), b"")
-
-
-def _private(path: str, flags: int) -> int:
-    return os.open(path, flags, 0o600)
 
 
 def next_object(waiting: Sequence[Spooled]) -> list[Spooled]:
