@@ -15,6 +15,7 @@ either. Only a segment with the whole revision proves that the two belong togeth
 
 from __future__ import annotations
 
+import hashlib
 import heapq
 from bisect import bisect_right
 from collections import deque
@@ -35,7 +36,14 @@ from e2d.archive.rows import (
     lease_row,
     split_row,
 )
-from e2d.archive.segments import Header, Records, Segment, fingerprint
+from e2d.archive.segments import (
+    Header,
+    Records,
+    RequireMemory,
+    Segment,
+    fingerprint,
+    new_decompressor,
+)
 from e2d.model.changes import Change, has_hole
 
 GONE_LEASE_SECONDS = 61
@@ -84,7 +92,7 @@ class _Fingerprints:
         for change in own:
             if change.is_delete and not self._kept:
                 continue
-            key = _parse(key_in, change.row)
+            key = hashlib.sha256(_parse(key_in, change.row)).digest()  # it may be huge
             self._kept.pop(key, None)  # so the last put is the last entry
             if not change.is_delete:
                 self.whole = self._kept[key] = fingerprint([change], self._revision)
@@ -118,7 +126,7 @@ class Replay:
     _last_row: tuple[int, int] = field(default=(0, 0), init=False)
     _is_torn: bool = field(default=False, init=False)
     _keys: Tree | None = field(default=None, init=False)
-    _zstd: ZstdDecompressor = field(factory=ZstdDecompressor, init=False)
+    _zstd: ZstdDecompressor = field(factory=new_decompressor, init=False)
 
     def __attrs_post_init__(self) -> None:
         if self._file is None:
@@ -164,7 +172,12 @@ class Replay:
         """
         return self.revision < min(self.target, header.end.revision)
 
-    def apply(self, segment: Segment, data_key: bytes | None) -> None:
+    def apply(
+        self,
+        segment: Segment,
+        data_key: bytes | None,
+        require_memory: RequireMemory = bool,
+    ) -> None:
         """
         Apply a segment's new revisions to the database. Check `needs` first.
 
@@ -184,7 +197,8 @@ class Replay:
         known = _Fingerprints(self.revision)
         newest = _Fingerprints(last)
         ttls: dict[int, int] = {}
-        parts = _without_hole(segment.open(data_key, self._zstd), start, end)
+        opened = segment.open(data_key, self._zstd, require_memory)
+        parts = _without_hole(opened, start, end)
         for part in parts:
             if start < self.revision:
                 known.add(part.changes)

@@ -48,6 +48,7 @@ import struct
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from functools import partial
+from io import BytesIO
 from typing import IO
 
 import zstandard
@@ -103,6 +104,11 @@ _TTL = struct.Struct(">q")
 _PUT, _DELETE, _LEASE, _FINGERPRINT = range(4)
 
 _ZSTD_LEVEL = 1
+_MAX_WINDOW_BYTES = 8 * 1024 * 1024
+"""The largest zstd window accepted. No release has written one over 512 KiB."""
+
+type RequireMemory = Callable[[int], object]
+"""Is given the size of a large row before that is unpacked, and may refuse it."""
 
 
 @frozen
@@ -248,7 +254,10 @@ class Segment:
         return Segment(evolve(self.header, keys=tuple(keys)), self.payload)
 
     def open(
-        self, data_key: bytes | None, zstd: zstandard.ZstdDecompressor | None = None
+        self,
+        data_key: bytes | None,
+        zstd: zstandard.ZstdDecompressor | None = None,
+        require_memory: RequireMemory = bool,
     ) -> Iterator[Records]:
         """
         Decrypt and decode this change log segment's records, in batches.
@@ -263,8 +272,9 @@ class Segment:
             pieces = _decrypted(ByteReader(pieces), self.payload.size_bytes, data_key)
         try:
             packed = ByteReader(pieces)
-            unpacked = (zstd or zstandard.ZstdDecompressor()).stream_reader(packed)  # type: ignore[arg-type]
-            yield from _decode_parts(unpacked.read, self.header.records_bytes)
+            unpacked = (zstd or new_decompressor()).stream_reader(packed)  # type: ignore[arg-type]
+            size = self.header.records_bytes
+            yield from _decode_parts(unpacked.read, size, require_memory)
             if packed.read(1):  # also lets the checks at the end run
                 raise ArchiveError("a segment has extra bytes after its last record")
         except (InvalidTag, ValueError, zstandard.ZstdError, struct.error):
@@ -351,6 +361,11 @@ class SegmentWriter:
     def _write(self, data: bytes) -> None:
         self._digest.update(data)
         self._file.write(data)
+
+
+def new_decompressor() -> zstandard.ZstdDecompressor:
+    """Create a decompressor for segments, whose memory is bounded."""
+    return zstandard.ZstdDecompressor(max_window_size=_MAX_WINDOW_BYTES)
 
 
 def fingerprint(changes: Sequence[Change], revision: int) -> bytes | None:
@@ -446,15 +461,36 @@ def _decrypted(reader: ByteReader, size: int, key: bytes) -> Iterator[bytes]:
     cipher.finalize_with_tag(reader.read(TAG_BYTES + 1))
 
 
-def _decode_parts(read: Callable[[int], bytes], size: int) -> Iterator[Records]:
+def _decode_parts(
+    read: Callable[[int], bytes], size: int, require_memory: RequireMemory
+) -> Iterator[Records]:
     rest = b""
     # zstd allocates all that is asked for. One byte more shows a wrong size.
     while size >= 0 and (piece := read(min(size + 1, max(PIECE_BYTES, len(rest))))):
         size -= len(piece)
         part, rest = _decode_records(rest + piece)
         yield part
+        if len(rest) > HELD_BYTES:
+            kind, revision, row_bytes = _RECORD.unpack_from(rest)
+            size -= _RECORD.size + row_bytes - len(rest)
+            if size < 0 or kind > _DELETE:
+                raise ValueError(kind)
+            require_memory(row_bytes)
+            row = _read_row(read, rest[_RECORD.size :], row_bytes)
+            rest = b""
+            yield Records([Change(revision, kind == _DELETE, row)], {}, None)
     if size or rest:
         raise ArchiveError("the records of a segment do not have the stated size")
+
+
+def _read_row(read: Callable[[int], bytes], start: bytes, size: int) -> bytes:
+    """Read the rest of a large row. A join of its pieces would hold it twice."""
+    row = BytesIO()
+    row.write(start)
+    while missing := size - row.tell():
+        if not row.write(read(min(missing, PIECE_BYTES))):
+            raise ValueError(size)
+    return row.getvalue()
 
 
 def _decode_records(records: bytes) -> tuple[Records, bytes]:

@@ -9,7 +9,7 @@ from attrs import define
 from zope.interface import implementer
 
 from e2d.archive.replay import Replay
-from e2d.archive.segments import Segment
+from e2d.archive.segments import RequireMemory, Segment
 from e2d.interfaces import IChangeSource, KeyValue
 from e2d.model import LeaseID, Revision
 from e2d.model.changes import Change, Changes, TakeChanges
@@ -73,10 +73,15 @@ class StoreReplay(Replay):
         super().__init__(None, store.revision, target)
         self._store = store
 
-    def apply(self, segment: Segment, data_key: bytes | None) -> None:
+    def apply(
+        self,
+        segment: Segment,
+        data_key: bytes | None,
+        require_memory: RequireMemory = bool,
+    ) -> None:
         """See `Replay.apply`."""
         before = self.revision
-        super().apply(segment, data_key)
+        super().apply(segment, data_key, require_memory)
         for records in segment.open(data_key):
             for each in records.changes:
                 if before < each.revision <= self.revision:

@@ -7,6 +7,7 @@ from io import BytesIO
 from itertools import count
 from tempfile import TemporaryFile
 
+import zstandard
 from attrs import evolve, frozen
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -20,12 +21,13 @@ from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.archive.names import ClusterFolder
 from e2d.archive.recipients import Secret
 from e2d.archive.replay import Replay
-from e2d.archive.rows import encode_varint
+from e2d.archive.rows import encode_varint, tombstone_row
 from e2d.archive.segments import (
     DataKey,
     Mark,
     Position,
     Records,
+    Segment,
     SegmentWriter,
     fingerprint,
 )
@@ -33,6 +35,7 @@ from e2d.interfaces import StoreError
 from e2d.model.changes import Change
 from e2d.snapshots.reading.change_log import LogBroken, LogReader, name_of
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
+from e2d.support.machine import usage
 from simulation.snapshot_store import MemorySnapshotStore
 from tests.archive.bbolt.databases import appended, checked, rows_of
 from tests.archive.samples import DATABASE, REVISION
@@ -321,6 +324,59 @@ class UnusualRowTests(ReplayCase):
         self.addCleanup(tracemalloc.stop)
         Replay(None, REVISION, self.AT).apply(large, None)
         self.assertLess(tracemalloc.get_traced_memory()[1], 24_000_000)
+
+    def peak_of(self, rows):
+        """The most memory that the check of a revision with these puts takes."""
+        changes = [Change(self.AT, False, row) for row in rows]
+        made = make_segment(self.START, Records(changes, {}, None))
+        tracemalloc.start()
+        self.addCleanup(tracemalloc.stop)
+        Replay(None, REVISION, self.AT).apply(made, None)
+        return tracemalloc.get_traced_memory()[1]
+
+    @slow
+    def test_huge_row(self) -> None:
+        """It is not copied, and the small rows behind it come in small batches."""
+        rows = [b"\n\1k" + bytes(70_000_000), *[b"\n\1k" + bytes(10_000)] * 5000]
+        self.assertLess(self.peak_of(rows), 120_000_000)
+
+    @slow
+    def test_large_keys(self) -> None:
+        """They are not all held in memory."""
+        rows = [tombstone_row(b"%d" % each + bytes(1_000_000)) for each in range(48)]
+        self.assertLess(self.peak_of(rows), 24_000_000)
+
+    @slow
+    def test_row_and_memory(self) -> None:
+        """A large row is restored if it fits. Otherwise that is said, as no damage."""
+        events = events_of([[(b"a", 1, 0), (b"b", 20_000_000, 0), (b"c", 1, 0)]])
+        objects = objects_of([[segment(events, REVISION, self.AT)]])
+        replayed = self.replayed(DATABASE, objects, REVISION, self.AT)
+        self.assertTrue(all(each.change.row in replayed for each in events))
+        self.patch(usage, "free_memory", lambda: usage.ETCD_RESERVE_MEMORY_BYTES)
+        with self.assertRaisesRegex(StoreError, "19 MiB.*memory"):
+            self.replayed(DATABASE, objects, REVISION, self.AT)
+
+    @slow
+    def test_impossible_sizes(self) -> None:
+        """What no release has written is damage, however much memory is free."""
+        made = make_segment(
+            self.START, Records([Change(self.AT, False, b"")], {}, None)
+        )
+        size = 20_000_000
+        for kind, length, stated, window_log in (
+            (3, size, size + 13, 19),  # a fingerprint
+            (0, size, size, 19),  # longer than the header says
+            (0, size + 1, size + 14, 19),  # cut off
+            (0, size, size + 13, 24),
+        ):
+            parameters = zstandard.ZstdCompressionParameters(window_log=window_log)
+            packer = zstandard.ZstdCompressor(compression_params=parameters)
+            records = struct.pack(">BqI", kind, self.AT, length) + bytes(size)
+            payload = evolve(made.payload, pieces=[packer.compress(records)])
+            odd = Segment(evolve(made.header, records_bytes=stated), payload)
+            with self.assertRaises(ArchiveError):
+                list(odd.open(None))
 
     def assert_damaged(self, put, delete) -> None:
         """A check of a revision with these rows blames the segment."""

@@ -38,6 +38,7 @@ from e2d.snapshots.stores.objects import pieces_of, read_in_pool, read_up_to
 from e2d.snapshots.stores.read_ahead import BYTES_PER_CALL, WIDE, CallsAhead
 from e2d.support.deadlines import finishes_within
 from e2d.support.files import RunInPool
+from e2d.support.machine.usage import require_memory
 
 _ATTEMPTS = 3
 """Attempts to replay from one revision: a listed object may since have been merged."""
@@ -49,6 +50,9 @@ _UNCHECKED = (
 
 _BATCH_BYTES = 1024 * 1024
 """The most bytes of log objects that one call in a thread replays together."""
+
+_ROW_COPIES = 3
+"""How often a row may be in memory while it is parsed and written to a file."""
 
 type Wanted = Callable[[Header], bool]
 
@@ -215,7 +219,7 @@ class LogReader:
 
     def open(self, segment: Segment) -> Iterator[Records]:
         """Decrypt and decode a segment. Blocks, and raises as `data_key` does."""
-        return segment.open(self.data_key(segment))
+        return segment.open(self.data_key(segment), None, _require_memory)
 
     async def _read_at(
         self, folder: ClusterFolder, revision: int, take: Callable[[Segment], object]
@@ -309,7 +313,7 @@ class LogReader:
                 await read_in_pool(self._run_in_pool, opened, partial(apply_all, batch))
 
     def _apply_segment(self, replay: Replay, segment: Segment) -> None:
-        replay.apply(segment, self.data_key(segment))
+        replay.apply(segment, self.data_key(segment), _require_memory)
         self._show_revision(replay.revision)
 
     async def _apply(self, replay: Replay, name: LogName) -> None:
@@ -360,6 +364,12 @@ class LogReader:
                 require_signature(signed, header.keys, keys)
         except ArchiveError:
             raise ArchiveError("a header was changed after it was signed") from None
+
+
+def _require_memory(row_bytes: int) -> None:
+    """Refuse a row that does not fit. An `ArchiveError` would call the log damaged."""
+    title = f"the change log has a key with {row_bytes >> 20} MiB of data"
+    require_memory(_ROW_COPIES * row_bytes, lambda why: StoreError(f"{title}; {why}"))
 
 
 def _take_all(segments: Iterable[Segment], take: Callable[[Segment], object]) -> None:
