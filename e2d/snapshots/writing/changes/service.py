@@ -119,6 +119,10 @@ _ROLLBACK_HINT = (
     " that the cluster no longer has"
 )
 _NO_ANSWER = unanswered("the snapshot store")
+_READS_SLOWLY = Problem(
+    "e2d reads etcd's changes too slowly",
+    "check the load on etcd, and on this node's processors and disk",
+)
 
 
 @frozen
@@ -161,6 +165,7 @@ class ChangeLogService(Service):
     _gap: Position | None = field(default=None, init=False)
     _due: float = field(default=-inf, init=False)
     _lacks_room: bool = field(default=False, init=False)
+    _has_lost_track: bool = field(default=False, init=False)
     _steps: ClockWatch = field(init=False)
     _tidier: LogTidier = field(init=False)
     _uploader: Uploader = field(init=False)
@@ -270,7 +275,14 @@ class ChangeLogService(Service):
         if paused := self._why_paused():
             why = f"{failing or _NO_ANSWER}; recording is paused, because {paused}"
             return Problem(why)
-        return failing or _NO_ANSWER
+        return failing or (_NO_ANSWER if self._waits_for_store() else _READS_SLOWLY)
+
+    def _waits_for_store(self) -> bool:
+        """Whether the store holds up the search for the log's end, or an upload."""
+        if self._position is None or self._has_lost_track:
+            return True
+        oldest = self._waiting[0].queued_at if self._waiting else inf
+        return self._clock.seconds() - oldest >= LATE_SECONDS / 2
 
     def state(self) -> ChangeLogState:
         """
@@ -399,6 +411,7 @@ class ChangeLogService(Service):
         """Spool etcd's new changes; return False if this should be repeated at once."""
         if self._why_paused():
             return True
+        self._has_lost_track = False
         doubt = _ROLLBACK_HINT if self._position is None else ""
         start = self._position = self._position or await self._resume(folder)
         mark = await self._steps.mark_after(start.mark)
@@ -413,11 +426,13 @@ class ChangeLogService(Service):
         try:
             return await self._record_from(folder, start, mark)
         except Gap as gap:
+            self._has_lost_track = True
             if (reached := self._position) is not None:
                 reason = f"{gap}{doubt}"
                 self._position = await self._after_gap(folder, reached, mark, reason)
             return False
         except Diverged:
+            self._has_lost_track = True
             await self._taker.generations.move(folder, has_diverged=True)
             self._position = self._stored = None
             raise NotReady("the cluster was restored with etcd's own tools") from None
@@ -447,7 +462,7 @@ class ChangeLogService(Service):
         if self._position is None:
             await self._discard([spooled])
             raise NotReady("the segments before this one were dropped")
-        self._waiting.append(spooled)
+        self._waiting.append(evolve(spooled, queued_at=self._clock.seconds()))
         self._position = spooled.header.end
         self._repeaters["upload"].wake()
         # A new watch would make etcd read all again, so this one waits for the store.

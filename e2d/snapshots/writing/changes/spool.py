@@ -19,6 +19,7 @@ import re
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from functools import partial
+from math import inf
 from tempfile import SpooledTemporaryFile
 from typing import IO
 
@@ -63,12 +64,14 @@ class Spooled:
 
     :param has_new_keys: whether the previous segment may be encrypted with other keys.
     :param in_memory: whether the disk had no room for the segment.
+    :param queued_at: when it began to wait, on the reactor's clock.
     """
 
     header: Header
     size_bytes: int
     has_new_keys: bool = False
     in_memory: bool = False
+    queued_at: float = -inf
 
 
 _NAME = re.compile(r"(last-)?[0-9]{6,}-[0-9]{20}")

@@ -84,6 +84,49 @@ class RecordingTests(LogCase):
         self.saving.pass_seconds(90)
         self.assertEqual(self.log.restorable(), self.revision)
 
+    def blamed(self, seconds):
+        """The problems that node 0 reports or logs while clients write."""
+        found = set()
+        with capturedLogs() as events:
+            for _ in range(seconds):
+                self.log.write(1)
+                if problem := self.log.nodes[0].problem:
+                    found.add(str(problem))
+        return found | {e["why"] for e in events if "behind" in e["log_format"]}
+
+    @slow
+    def test_slow_recording(self) -> None:
+        """A sound store is not blamed, even if each upload takes a moment."""
+        self.log.write(2)
+        clock, plain = self.saving.clock, self.log.history.changes
+
+        async def changes(first, last, take):
+            await deferLater(clock, 40)
+            return await plain(first, last, take)
+
+        self.log.history.changes = changes
+        self.store.delays["write"] = lambda: deferLater(clock, 2)
+        (problem,) = self.blamed(90)
+        self.assertIn("etcd's changes", problem)
+
+    def test_slow_uploads(self) -> None:
+        """The store is blamed, although no upload fails."""
+        self.log.write(2)
+        self.log.nodes[0]._uploader._first_seconds = 1000
+        self.store.delays["write"] = lambda: deferLater(self.saving.clock, 40)
+        (problem,) = self.blamed(45)
+        self.assertIn("store does not answer", problem)
+
+    def test_store_hangs_after_gap(self) -> None:
+        """It is blamed, although no segment waits."""
+        self.log.write(2)
+        self.store.held = Deferred()
+        self.saving.put()
+        self.saving.put()
+        self.saving.forget_history()
+        (problem,) = self.blamed(40)
+        self.assertIn("store does not answer", problem)
+
     def test_store_away(self) -> None:
         """Segments wait on the disk, also across a restart and a compaction."""
         self.log.write(2)
