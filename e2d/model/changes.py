@@ -35,11 +35,11 @@ class Changes:
 
     A batch may end in the middle of a revision only if it has no other revision.
 
-    :param leases: the ids of the leases that the puts name.
+    :param leases: the lease of each change, or 0. It may be empty if none has a lease.
     """
 
     changes: list[Change]
-    leases: frozenset[int]
+    leases: list[int]
 
 
 TakeChanges = Callable[[Changes], Awaitable[None]]

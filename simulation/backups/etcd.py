@@ -150,7 +150,7 @@ class LifeClient:
         last = min(last, first + _MOST_REVISIONS)
         rows = [each for each in state.rows if first <= each.revision <= last]
         for each in rows:
-            await take(Changes([each], frozenset({item_in(each.row)[1].lease}) - {0}))
+            await take(Changes([each], [item_in(each.row)[1].lease]))
         return last
 
     async def has_history(self, revision: int) -> bool:

@@ -52,7 +52,7 @@ class FakeChangeSource(FakeEtcdClient):
             for each in items
         ]
         if changes:
-            await take(Changes(changes, frozenset(e.lease for e in items if e.lease)))
+            await take(Changes(changes, [each.lease or 0 for each in items]))
         return last
 
     async def has_history(self, revision: int) -> bool:

@@ -64,5 +64,5 @@ class Written(Index):
             row = message_class("WatchResponse")().events.add().kv
             row.key, row.value = key, bytes(size)
             change = Change(revision, False, row.SerializeToString())
-            await take(Changes([change], frozenset()))
+            await take(Changes([change], []))
         return last

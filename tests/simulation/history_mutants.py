@@ -18,6 +18,7 @@ _RECORDING, _UPKEEP = (
     "snapshots.writing.changes.upkeep",
 )
 _LAST_WRITES = "snapshots.writing.changes.last_writes"
+_LEASES = "snapshots.writing.changes.leases"
 _UNLOGGED = "snapshots.writing.unlogged"
 
 _COPIED = (
@@ -108,15 +109,9 @@ MUTANTS = (
         (_UNLOGGED, "auth.revision > 1 and auth != self._saved_auth", "False"),
     ),
     _mutant(
-        "the log remembers the TTL of a lease",
+        "the log remembers the TTL of a lease that has ended",
         ("wrong lease", "lease", 0),
-        (
-            _RECORDING,
-            "ttls[lease] = await self._source.granted_ttl(LeaseID(lease))",
-            "ttls[lease] = _TTLS.setdefault("
-            "(self, lease), await self._source.granted_ttl(LeaseID(lease)))",
-        ),
-        (_RECORDING, "_LEASES_AT_ONCE = ", "_TTLS = {}\n_LEASES_AT_ONCE = "),
+        (_LEASES, "self._holders.get(key, lease) != lease", "False"),
     ),
     _mutant(
         "the search for a time stops at the first later one",

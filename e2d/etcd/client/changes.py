@@ -171,7 +171,7 @@ class _Watch:
             border = bisect_left(changes, reached, hi=end, key=_revision)
             for part in (slice(border), slice(border, end)):
                 if batch := changes[part]:
-                    await take(Changes(batch, frozenset(leases[part]) - {0}))
+                    await take(Changes(batch, leases[part]))
         if not reached:
             raise EtcdUnavailable(self._endpoint, "the watch has sent no changes")
         return min(reached, last)

@@ -154,7 +154,7 @@ class PlainContract(ClientTestCase, EtcdClientContract):
         *puts, delete = [change for part in parts for change in part.changes]
         self.assertEqual([split_row(put.row)[1] for put in puts], [b"1", b"2"])
         self.assertEqual(delete, (first + 2, True, b"\x0a\x05kinds"))
-        self.assertEqual([part.leases for part in parts], [{leases[0]}])
+        self.assertEqual([e for part in parts for e in part.leases], [0, leases[0], 0])
 
     @driven
     async def test_unknown_lease_and_revision(self) -> None:

@@ -63,10 +63,8 @@ class DatabaseChanges:
             # The last revision may go on in the next piece, so it is passed on alone.
             for _, part in groupby(piece, partial(_is_in_last_revision, piece)):
                 changes = list(part)
-                rows = (split_row(change.row) for change in changes)
-                await take(
-                    Changes(changes, frozenset(lease for *_, lease in rows if lease))
-                )
+                leases = [split_row(change.row)[2] for change in changes]
+                await take(Changes(changes, leases))
         return last
 
     async def has_history(self, revision: int) -> bool:

@@ -52,13 +52,12 @@ from e2d.interfaces import (
     SnapshotFailed,
     StoreError,
 )
-from e2d.model import LeaseID
 from e2d.model.changes import MAX_BACKLOG, Change, Changes, TakeChanges, has_hole
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from e2d.snapshots.writing.changes.deletes import DeleteWatch
+from e2d.snapshots.writing.changes.leases import LeaseTTLs
 from e2d.snapshots.writing.changes.spool import Spool, Spooled
 from e2d.support.files import RunInPool
-from e2d.support.services import for_each
 
 SEGMENT_BYTES = 4 * 1024 * 1024
 """The size at which a segment is closed, once its current revision is complete."""
@@ -79,8 +78,6 @@ How many bytes of a segment are compressed in the reactor's thread.
 
 That is quicker than decoding them was, and a draft of this size is still in memory.
 """
-
-_LEASES_AT_ONCE = 16
 
 _HOLE = "etcd's watch has left out a revision"
 
@@ -111,7 +108,6 @@ class _Run:
     :param start: the position in etcd's history at which the current segment begins.
     :param reached: the revision of the last recorded change.
     :param last_put: a list with the most recent put; empty if there was none so far.
-    :param leases: the ids of the leases whose TTLs are already in the current segment.
     """
 
     folder: ClusterFolder
@@ -125,7 +121,6 @@ class _Run:
     writer: SegmentWriter | None = None
     files: ExitStack = field(factory=ExitStack)
     last_put: list[Change] = field(factory=list)
-    leases: set[int] = field(factory=set)
 
     def note(self, changes: Sequence[Change]) -> None:
         """
@@ -168,6 +163,10 @@ class Recorder:
     _recorded_with: object = field(default=None, init=False, repr=False)
     _made_for: object = field(default=None, init=False, repr=False)
     _made_at: float = field(default=-inf, init=False)
+    _ttls: LeaseTTLs = field(init=False)
+
+    def __attrs_post_init__(self) -> None:
+        self._ttls = LeaseTTLs(self._source)
 
     async def mark(self) -> Mark:
         """
@@ -244,8 +243,8 @@ class Recorder:
         if run.writer is None:
             known = bisect_right(changes, start.revision, key=attrgetter("revision"))
             run.note(changes[:known])
-            changes = changes[known:]
-            if not changes:
+            batch = Changes(changes[known:], batch.leases[known:])
+            if not batch.changes:
                 return
             differs = start.hash not in (None, run.position().hash)
             if differs and await self._source.has_history(start.revision - 1):
@@ -255,28 +254,25 @@ class Recorder:
             and run.writer.records_bytes >= SEGMENT_BYTES
         ):
             await self._end_segment(run)
-        await self._add(run, changes, batch.leases)
+        await self._add(run, batch)
 
-    async def _add(
-        self, run: _Run, changes: list[Change], leases: frozenset[int]
-    ) -> None:
+    async def _add(self, run: _Run, batch: Changes) -> None:
+        changes = batch.changes
         follows = None
         after = run.start.revision
         if run.writer is None:
             file = run.files.enter_context(await self._run_in_pool(self._spool.draft))
             run.writer = SegmentWriter(file, run.key, self._nonce(NONCE_BYTES))
-            # No TTL is remembered: a client may grant the ID of an ended lease again.
-            run.leases = set()
+            self._ttls.begin_segment(run.folder, after)
             follows = fingerprint(run.last_put, after)
             if self._deletes is not None:
                 self._deletes.begin_segment(run.folder, after)
-        part = Records(changes, await self._ttls(sorted(leases - run.leases)), follows)
+        part = Records(changes, await self._ttls.of(batch), follows)
         size = sum(map(len, map(attrgetter("row"), changes)))
         if run.writer.records_bytes + size <= _QUICK_BYTES:
             run.writer.add(part, after)
         else:
             await self._run_in_pool(partial(run.writer.add, part, after))
-        run.leases |= leases
         run.note(changes)
         if self._deletes is not None:
             self._deletes.add(changes)
@@ -295,21 +291,12 @@ class Recorder:
             spooled = await self._run_in_pool(write)
         run.writer = None
         run.start = end
+        self._ttls.end_segment(run.folder, end.revision)
         if self._deletes is not None:
             self._deletes.end_segment(run.mark.ended_at)
         has_new_keys = self._recorded_with != run.keys.identity
         self._recorded_with = run.keys.identity
         await run.keep(evolve(spooled, has_new_keys=has_new_keys))
-
-    async def _ttls(self, leases: Sequence[int]) -> dict[int, int]:
-        ttls = dict.fromkeys(leases, 0)
-
-        async def ask(lease: int) -> None:
-            ttls[lease] = await self._source.granted_ttl(LeaseID(lease))
-
-        if leases:
-            await for_each(leases, ask, min(len(leases), _LEASES_AT_ONCE))
-        return ttls
 
     def forget_keys(self) -> None:
         """

@@ -66,7 +66,7 @@ class History:
         revisions = range(first, min(last, first + 50) + 1)
         for each in revisions:
             for row in self.rows.get(each, [self.row]):
-                await take(Changes([Change(each, False, row)], frozenset()))
+                await take(Changes([Change(each, False, row)], []))
         return revisions[-1]
 
     async def has_history(self, revision):

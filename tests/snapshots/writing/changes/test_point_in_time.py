@@ -116,23 +116,26 @@ class MomentTests(PointCase):
         self.assertLess(self.saving.etcd.sent, 25)
 
     def test_lease_granted_again(self) -> None:
-        """The log has the TTL of each time."""
-        history, ttl, plain = self.log.history, [], self.log.history.changes
+        """The log has the TTL of each time, also if another node saw the end."""
+        history, asked, plain = self.log.history, [], self.log.history.changes
+        reader, logged = LogReader(self.store, SnapshotKeys()), []
 
         async def changes(first, last, take):
-            return await plain(first, last, lambda e: take(Changes(e.changes, {7})))
+            return await plain(first, last, lambda e: take(Changes(e.changes, lease)))
 
         async def granted_ttl(_lease):
-            return ttl[-1]
+            asked.append(ttl)
+            return ttl
 
         history.changes, history.granted_ttl = changes, granted_ttl
-        reader, logged = LogReader(self.store, SnapshotKeys()), []
-        for each in (100, 900):
-            ttl.append(each)
+        self.log.start(1)
+        for writer, ttl in (0, 5), (0, 5), (0, 0), (0, 7), (1, 0), (1, 9), (0, 9):
+            self.log.writers, lease = {writer}, [7] if ttl else []
+            self.saving.pass_seconds(2)
             self.log.write(1)
             result(reader.read(self.log.names()[-1], logged.append))
-        leases = [part.leases for each in logged for part in reader.open(each)]
-        self.assertEqual(leases, [{7: 100}, {7: 900}])
+        ttls = [part.leases.get(7) for each in logged for part in reader.open(each)]
+        self.assertEqual((ttls, asked), ([5, 5, None, 7, None, 9, 9], [5, 7, 9, 9]))
 
 
 class GenerationTests(PointCase):
