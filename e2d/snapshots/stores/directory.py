@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import errno
 import os
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from itertools import islice
 from tempfile import NamedTemporaryFile, mkstemp
@@ -95,9 +95,13 @@ class DirectoryStore:
         """
         List one page of the files that sort after ``name``, except temporary files.
         """
+        return await self.objects_below("", name, limit)
+
+    async def objects_below(self, prefix: str, name: str, limit: int) -> ObjectPage:
+        """As `objects_after`, but only the files whose names begin with a prefix."""
         if not name and not self._for_ticks:
             self._names.forget()
-        found = await self.in_pool("list", lambda: self._files(name, limit + 1))
+        found = await self.in_pool("list", lambda: self._files(prefix, name, limit + 1))
         return ObjectPage(found[:limit], more=len(found) > limit)
 
     async def original(self) -> StoredObject | None:
@@ -251,7 +255,7 @@ class DirectoryStore:
             return self._original
         return os.path.join(self._root, *name.split("/"))
 
-    def _files(self, after: str, limit: int) -> tuple[StoredObject, ...]:
+    def _files(self, prefix: str, after: str, limit: int) -> tuple[StoredObject, ...]:
         own = self._root != self._existing_directory
         if (
             own
@@ -259,7 +263,7 @@ class DirectoryStore:
             and not os.path.lexists(self._root)
         ):
             return ()  # the first upload makes it
-        return tuple(islice(_walk(self._names, self._root, "", after), limit))
+        return tuple(islice(_walk(self._names, self._root, "", prefix, after), limit))
 
     async def in_pool[T](self, action: str, function: Callable[[], T]) -> T:
         """
@@ -444,7 +448,7 @@ def _make_directories(path: str, existing: str, data_directory: str | None) -> N
 
 
 def _walk(
-    names: DirectoryNames, directory: str, folder: str, after: str
+    names: DirectoryNames, directory: str, folder: str, prefix: str, after: str
 ) -> Iterator[StoredObject]:
     """
     Yield the files in and below a directory that sort after ``after``, in order.
@@ -453,14 +457,22 @@ def _walk(
     stops neither backups nor a restore, and the store never passes for empty.
 
     :param folder: the directory's name in the store: "", or with a slash at its end.
+    :param prefix: what the names must begin with, after ``folder``.
     """
     inside = after.removeprefix(folder) if after.startswith(folder) else ""
-    for entry in names.after(directory, inside.partition("/")[0]):
+    step, slash, rest = prefix.partition("/")
+    path = os.path.join(directory, step)
+    if slash and os.path.isdir(path) and not os.path.islink(path):
+        entries: Iterable[str] = [step + slash]  # it may have many neighbours
+    else:
+        following = names.after(directory, inside.partition("/")[0])
+        entries = (entry for entry in following if entry.startswith(step + slash))
+    for entry in entries:
         name = folder + entry
         path = os.path.join(directory, entry.removesuffix("/"))
         last = after
         try:
-            for stored in _objects_at(names, path, name, after):
+            for stored in _objects_at(names, path, name, rest, after):
                 last = stored.name
                 yield stored
         except OSError:
@@ -471,11 +483,11 @@ def _walk(
 
 
 def _objects_at(
-    names: DirectoryNames, path: str, name: str, after: str
+    names: DirectoryNames, path: str, name: str, prefix: str, after: str
 ) -> Iterator[StoredObject]:
     if not name.endswith("/"):
         if name > after:
             with suppress(FileNotFoundError):  # it has been removed since
                 yield StoredObject(name, os.stat(path).st_size)
     elif name != _LOST_AND_FOUND and (name > after or after.startswith(name)):
-        yield from _walk(names, path, name, after)
+        yield from _walk(names, path, name, prefix, after)

@@ -60,6 +60,21 @@ class DirectoryStoreTests(StoreContract, SynchronousTestCase):
             error = self.failureResultOf(call, StoreError).value
             self.assertRegex(str(error), "head.json: .* not a regular file")
 
+    def test_below(self) -> None:
+        """Only the prefix is listed, and no link to a directory is followed."""
+        for name in ("a/b/01", "a/b/02", "a/b/1", "a/b/c/0", "a/c/0"):
+            (self.root / name).parent.mkdir(parents=True, exist_ok=True)
+            (self.root / name).touch()
+        (self.root / "a/link").symlink_to("b")
+
+        def below(prefix: str, after: str = "") -> list[str]:
+            page = self.successResultOf(self.store.objects_below(prefix, after, 9))
+            return [stored.name for stored in page.objects]
+
+        self.assertEqual(below("a/b/0"), ["a/b/01", "a/b/02"])
+        self.assertEqual(below("a/b/", "a/b/02"), ["a/b/1", "a/b/c/0"])
+        self.assertEqual(below("a/link/") + below("a/a/") + below("a/b/", "b"), [])
+
     def test_age(self) -> None:
         """A file's age is measured against a new file, which does not stay."""
         self.successResultOf(self.store.write("a/b", b"x"))
