@@ -1,9 +1,20 @@
-"""Compares the past and present values of keys, in bounded memory."""
+"""
+Compares the past and present values of keys, in bounded memory.
+
+Note [Sorted once]
+------------------
+A backup has its keys in the order of their writes, and etcd gives them sorted. To find
+each key in a large table would take a random read, and most keys are unchanged. So a
+backup's writes are only appended. They are sorted once, and read alongside etcd's
+pages. As with a past from etcd, only the keys that differ are stored.
+"""
 
 from __future__ import annotations
 
+import sqlite3
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from enum import StrEnum
+from itertools import batched, chain
 from typing import NamedTuple
 
 from e2d.archive.rows import split_row
@@ -18,18 +29,32 @@ from e2d.cluster.etcd_keys import (
 from e2d.cluster.leases import counterpart, is_lock_key
 from e2d.interfaces import KeyValue
 from e2d.model.changes import Change
-from e2d.undo.temporary_files import require_space, scratch_database
+from e2d.undo.temporary_files import Growth, require_space, scratch_database
 
 _SCHEMA = """
 CREATE TABLE past (key BLOB PRIMARY KEY, lease INT, written INT, value BLOB);
 CREATE TABLE IF NOT EXISTS present (
     key BLOB PRIMARY KEY, lease INT, revision INT, value BLOB);
 CREATE TABLE gone (lease INTEGER PRIMARY KEY);
+CREATE TABLE IF NOT EXISTS unsorted (key BLOB, lease INT, written INT, value BLOB);
 """
 """
 The SQLite tables of a comparison of past and present keys. In ``past``, a NULL value is
 a deleted key.
 """
+
+
+_SORTED = """
+SELECT u.* FROM (SELECT max(rowid) AS id FROM unsorted GROUP BY key)
+CROSS JOIN unsorted AS u ON u.rowid = id
+"""
+"""The last row of each key. The values are not sorted, which would copy them."""
+
+_SORT_ROW_BYTES = 16
+"""What a row takes beside its key while it is sorted."""
+
+_ROWS_AT_ONCE = 16
+"""How many rows are stored at once. Each may have a megabyte."""
 
 
 class Kind(StrEnum):
@@ -141,26 +166,63 @@ class Comparison:
     def __init__(self) -> None:
         self._database = scratch_database(_SCHEMA)
         self._has_unchanged = False
+        self._growth = Growth()
+        self._sort_bytes = 0
+        self._sorted: Iterator[PastRow] | None = None
 
     def add_past(self, rows: Iterable[PastRow]) -> None:
         """
         Record the past state of keys. A later row for a key replaces an earlier one.
         """
-        require_space(0)
-        self._database.executemany(
-            "INSERT OR REPLACE INTO past VALUES (?, ?, ?, ?)", rows
-        )
+        for batch in batched(rows, _ROWS_AT_ONCE, strict=False):
+            self._store("past", batch)
+
+    def add_writes(self, rows: Sequence[PastRow]) -> None:
+        """
+        As `add_past`, for the writes in a backup. See Note [Sorted once].
+
+        They must all come before the present keys.
+        """
+        assert self._sorted is None
+        self._sort_bytes += sum(len(row[0]) + _SORT_ROW_BYTES for row in rows)
+        self._store("unsorted", rows)
+
+    def _store(self, table: str, rows: Sequence[PastRow]) -> None:
+        size = sum(len(key) + len(value or b"") for key, _, _, value in rows)
+        self._growth.add(len(rows), size)
+        self._database.executemany(f"REPLACE INTO {table} VALUES (?, ?, ?, ?)", rows)  # noqa: S608 - fixed
+
+    def _take_sorted(self, last: bytes | None) -> Iterator[PastRow]:
+        """Yield the next rows of `add_writes`, until a key is reached or else all."""
+        if self._sort_bytes:
+            require_space(self._sort_bytes)
+            self._sorted = self._database.execute(_SORTED)
+            self._sort_bytes = 0
+        for row in self._sorted or ():
+            yield row
+            if last is not None and row[0] >= last:
+                return
+
+    @property
+    def _tables(self) -> sqlite3.Connection:
+        """The database, once ``past`` has the remaining rows of `add_writes`."""
+        if self._sort_bytes or self._sorted:
+            self.add_past(self._take_sorted(None))
+            self._drop_unsorted()
+        return self._database
+
+    def _drop_unsorted(self) -> None:
+        self._sorted = None
+        self._sort_bytes = 0
+        self._database.execute("DELETE FROM unsorted")
 
     def add_changes(self, changes: Iterable[Change]) -> None:
         """Build the keys' past state from a backup's changes, given oldest first."""
-        parts = (
-            (revision, is_delete, *split_row(row))
-            for revision, is_delete, row in changes
-        )
-        self.add_past(
-            (key, lease, revision, None if is_delete else value)
-            for revision, is_delete, key, value, lease in parts
-        )
+        rows = []
+        for revision, is_delete, row in changes:
+            key, value, lease = split_row(row)
+            rows.append((key, lease, revision, None if is_delete else value))
+        self.add_writes(rows)
 
     def keep(self, is_wanted: Callable[[bytes], bool]) -> None:
         """
@@ -169,7 +231,7 @@ class Comparison:
         The function may look up the past value of the key that it is given.
         """
         for table in ("present", "past"):
-            rows = self._database.execute(f"SELECT key FROM {table}")  # noqa: S608 - fixed
+            rows = self._tables.execute(f"SELECT key FROM {table}")  # noqa: S608 - fixed
             self._database.executemany(
                 f"DELETE FROM {table} WHERE key = ?",  # noqa: S608 - fixed
                 (row for row in rows if not is_wanted(*row)),
@@ -178,13 +240,14 @@ class Comparison:
     def has_past(self) -> bool:
         """Whether any of the compared keys existed at the past revision."""
         query = "SELECT 1 FROM past WHERE value NOT NULL LIMIT 1"
-        return self._has_unchanged or any(self._database.execute(query))
+        return self._has_unchanged or any(self._tables.execute(query))
 
     def forget(self) -> None:
         """
         Discard the past and present keys recorded for comparison, so that they can be
         read from another source.
         """
+        self._drop_unsorted()
         self._database.executescript("DELETE FROM past; DELETE FROM present")
         self._has_unchanged = False
 
@@ -195,11 +258,18 @@ class Comparison:
         if then and then == now:
             self._has_unchanged = True
             return
-        same = set(then).intersection(now) if then and now else set()
-        self._has_unchanged |= bool(same)
-        self.add_past(_rows(then, same))
-        rows = _rows(now, same)
-        self._database.executemany("INSERT INTO present VALUES (?, ?, ?, ?)", rows)
+        present = {row[0]: row for row in _rows(now)}
+
+        def differs(row: PastRow) -> bool:
+            is_same = present.get(row[0]) == row
+            if is_same:
+                del present[row[0]]
+            return not is_same
+
+        stored = self._take_sorted(now[-1].key) if now else ()
+        self.add_past(filter(differs, chain(_rows(then), stored)))
+        self._store("present", list(present.values()))
+        self._has_unchanged |= len(present) < len(now)
 
     def leases(self) -> Iterator[int]:
         """Yield the past leases of the keys that were deleted or changed since."""
@@ -207,7 +277,7 @@ class Comparison:
             f"SELECT past.lease {_ROWS[kind]} AND past.lease != 0"
             for kind in (Kind.DELETED, Kind.CHANGED)
         )
-        return (lease for (lease,) in self._database.execute(" UNION ".join(queries)))
+        return (lease for (lease,) in self._tables.execute(" UNION ".join(queries)))
 
     def note_gone(self, lease: int) -> None:
         """Record that a lease no longer exists."""
@@ -221,7 +291,7 @@ class Comparison:
         :param prefix: limits the result. The keys below it must be UTF-8.
         """
         within = "AND key >= ? AND key < ?" if prefix else ""
-        rows = self._database.execute(
+        rows = self._tables.execute(
             f"{_COLUMNS} {_ROWS[kind]} {within} ORDER BY key",
             (prefix, prefix + b"\xff") if prefix else (),
         )
@@ -229,14 +299,14 @@ class Comparison:
 
     def past_value(self, key: bytes) -> bytes | None:
         """
-        The value that `add_past` has recorded for a key; None if it did not exist.
+        The recorded past value of a key; None if it did not exist, or is unchanged.
         """
-        rows = self._database.execute("SELECT value FROM past WHERE key = ?", (key,))
+        rows = self._tables.execute("SELECT value FROM past WHERE key = ?", (key,))
         return next((value for (value,) in rows), None)
 
     def difference(self, key: bytes) -> Difference:
         """The past and present state of one key."""
-        rows = self._database.execute(
+        rows = self._tables.execute(
             f"{_COLUMNS} FROM (SELECT ? AS key) LEFT JOIN past USING (key)"
             " LEFT JOIN present USING (key)",
             (key,),
@@ -249,7 +319,7 @@ class Comparison:
         were originally written.
         """
         # With the index, SQLite need not copy the values to sort them.
-        require_space(32 * self._database.total_changes)  # two numbers a row, twice
+        require_space(32 * self._tables.total_changes)  # two numbers a row, twice
         self._database.execute("CREATE INDEX IF NOT EXISTS age ON past (written)")
         rows = self._database.execute(
             f"{_COLUMNS} FROM past LEFT JOIN present USING (key) WHERE past.value"
@@ -272,15 +342,16 @@ class PastStates(Comparison):
 
     def add_range(self, then: Sequence[KeyValue], _now: Sequence[KeyValue], /) -> None:
         """Record the past keys of a range."""
-        self.add_past(_rows(then, set()))
+        self.add_past(_rows(then))
 
     def forget(self) -> None:
         """Discard the state that is being read, to read it from another source."""
+        self._drop_unsorted()
         self._database.execute("DELETE FROM past")
 
     def as_present(self) -> None:
         """Let the state that was read take the place of the present."""
-        self._database.executescript(
+        self._tables.executescript(
             "DELETE FROM past WHERE value IS NULL; DROP TABLE present; DROP TABLE gone;"
             " ALTER TABLE past RENAME COLUMN written TO revision;"
             " ALTER TABLE past RENAME TO present"
@@ -289,6 +360,7 @@ class PastStates(Comparison):
         self._has_both = True
 
 
-def _rows(items: Iterable[KeyValue], same: set[KeyValue]) -> list[PastRow]:
-    kept = (item for item in items if item not in same) if same else items
-    return [(item.key, item.lease or 0, item.mod_revision, item.value) for item in kept]
+def _rows(items: Iterable[KeyValue]) -> list[PastRow]:
+    return [
+        (item.key, item.lease or 0, item.mod_revision, item.value) for item in items
+    ]

@@ -47,7 +47,8 @@ from e2d.snapshots.restoring.fetching import (
 from e2d.support.files import RunInPool, reader_of
 from e2d.undo.temporary_files import (
     UndoError,
-    require_space,
+    reporting,
+    require_space_and,
     scratch_database,
     scratch_directory,
     scratch_file,
@@ -68,7 +69,6 @@ The last change of each key. SQLite takes the lease from the row that has the ma
 https://sqlite.org/lang_select.html#bareagg
 """
 
-_REPORT_BYTES = 4 * 1024 * 1024
 """How much is read before the progress is shown and the free space checked again."""
 
 type Progress = Callable[[int], None]
@@ -122,12 +122,12 @@ class Extractor:
         with output_file(backup, output) as file, ExitStack() as stack:
             with _in_scratch(OSError), self._progress_bar("fetching", size) as show:
                 whole = stack.enter_context(scratch_file(size))
-                grown = partial(_require_space_and, show)
+                grown = partial(require_space_and, show)
                 revision = await self._fetcher.write(backup, whole, grown)
                 whole.flush()
             twice = 2 * whole.seek(0, SEEK_END)
             with self._progress_bar("choosing keys", twice) as show, as_damage(backup):
-                read = _reporting(reader_of(whole), show)
+                read = reporting(reader_of(whole), show)
                 return await self._run_in_pool(
                     lambda: extract(
                         read, revision, self._chosen, file, self._require_room
@@ -236,26 +236,6 @@ def _chosen_rows(
     # As in `e2d.archive.bump`: etcdutl takes the revision from the last row.
     if wanted < (last := REVISION_KEY.pack(revision, b"_", 0)):
         yield last, b""
-
-
-def _reporting(read: Read, show: Progress) -> Read:
-    """Wrap a reader, so that it shows its progress and checks the free space."""
-    done = reported = 0
-
-    def reporting(offset: int, size: int) -> bytes:
-        nonlocal done, reported
-        done += size
-        if done - reported >= _REPORT_BYTES:
-            reported = done
-            _require_space_and(show, done)
-        return read(offset, size)
-
-    return reporting
-
-
-def _require_space_and(show: Progress, done: int) -> None:
-    require_space(0)
-    show(done)
 
 
 @contextmanager

@@ -49,7 +49,7 @@ class SpanEnd(PastStates):
             is_gone = is_delete or _create_revision(row) > self._begin
             kept = value if revision > self._begin else b""
             rows.append((key, 0, 0, None if is_gone else kept))
-        self.add_past(rows)
+        self.add_writes(rows)
 
     def lacks(self, key: bytes) -> bool:
         """

@@ -24,7 +24,7 @@ from e2d.model import Revision
 from e2d.undo.narrowing import TABLE
 from e2d.undo.putting_back import UndoPlan
 from e2d.undo.sources import PAGE_KEYS, ServingCluster
-from e2d.undo.temporary_files import UndoError, require_space, scratch_database
+from e2d.undo.temporary_files import Growth, UndoError, scratch_database
 
 _SCHEMA = "CREATE TABLE keys (key BLOB PRIMARY KEY, revision INT, origin INT)"
 
@@ -122,8 +122,9 @@ class _Table:
         scan = KeyScan(
             cluster.clock, client, self._prefix, at, PAGE_KEYS, cluster.limit
         )
+        growth = Growth()
         while page := await scan.next_page():
-            require_space(0)
+            growth.add(len(page.items), sum(len(item.key) for item in page.items))
             for item in page.items:
                 origin = _Origin.LATER if item.create_revision > since else _Origin.OLD
                 self._put(item.key, item.value, item.mod_revision, origin)

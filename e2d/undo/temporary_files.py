@@ -9,12 +9,24 @@ from __future__ import annotations
 import os
 import sqlite3
 import tempfile
+from collections.abc import Callable
 from typing import BinaryIO
 
+from attrs import define
+
+from e2d.archive.bbolt.reader import Read
 from e2d.support.files import NoRoom, require_room
 from e2d.support.machine.usage import COMMAND_BYTES, require_memory
 
 _CACHE_KIBIBYTES = 24 * 1024
+
+_UNCHECKED_BYTES = 1024 * 1024
+"""How much a command may store between two checks of the free space and memory."""
+
+_REPORT_BYTES = 4 * 1024 * 1024
+
+_ROW_BYTES = 200
+"""Roughly what a stored key takes beside its name and value."""
 
 
 class UndoError(Exception):
@@ -50,6 +62,50 @@ def require_space(size_bytes: int) -> None:
     except NoRoom as error:
         raise UndoError(error.for_temporary_file()) from None
     require_memory(0, UndoError)
+
+
+@define(eq=False)
+class Growth:
+    """
+    Calls `require_space` as data is stored: at first, and then for each megabyte.
+
+    A check reads several files of the kernel, which takes as long as to store hundreds
+    of keys.
+    """
+
+    _unchecked_bytes: int = _UNCHECKED_BYTES
+
+    def add(self, rows: int, size_bytes: int) -> None:
+        """
+        Count rows that are about to be stored, and the size of their content.
+
+        :raises UndoError: as `require_space`.
+        """
+        self._unchecked_bytes += rows * _ROW_BYTES + size_bytes
+        if self._unchecked_bytes >= _UNCHECKED_BYTES:
+            require_space(0)
+            self._unchecked_bytes = 0
+
+
+def reporting(read: Read, show: Callable[[int], None]) -> Read:
+    """Wrap a reader, so that it shows the bytes read so far, and checks the space."""
+    done = reported = 0
+
+    def reporting_read(offset: int, size: int) -> bytes:
+        nonlocal done, reported
+        done += size
+        if done - reported >= _REPORT_BYTES:
+            reported = done
+            require_space_and(show, done)
+        return read(offset, size)
+
+    return reporting_read
+
+
+def require_space_and(show: Callable[[int], None], done: int) -> None:
+    """Show the progress of work that writes temporary files, if they may still grow."""
+    require_space(0)
+    show(done)
 
 
 def scratch_file(size_bytes: int) -> BinaryIO:

@@ -252,7 +252,7 @@ class _Comparison:
 
     add_changes = Comparison.add_changes
 
-    def add_past(self, rows: Iterable[PastRow]) -> None:
+    def add_writes(self, rows: Iterable[PastRow]) -> None:
         self.past |= {key: value for key, _, _, value in rows}
 
     def forget(self) -> None:

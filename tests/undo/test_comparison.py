@@ -6,8 +6,9 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.interfaces import KeyValue
+from e2d.undo import temporary_files
 from e2d.undo.comparison import Comparison, Kind
-from tests.undo.samples import REVISION, compared
+from tests.undo.samples import REVISION, compared, put
 
 KEYS = st.dictionaries(
     st.sampled_from(
@@ -73,6 +74,34 @@ class ComparisonTests(SynchronousTestCase):
         self.assertEqual(comparison.has_past(), bool(past))
         comparison.forget()
         self.assertFalse(comparison.has_past())
+
+    @given(st.lists(KEYS, max_size=3), KEYS, st.data())
+    def test_backup(self, writes, present, data) -> None:
+        """A backup's writes give the same result, with etcd's pages in any order."""
+        comparison = Comparison()
+        past = {}
+        for written in writes:  # an empty value stands for a delete
+            comparison.add_writes([(k, 0, 2, v or None) for k, v in written.items()])
+            past |= written
+        past = {key: value for key, value in past.items() if value}
+        now = [KeyValue(key, value, 2, 2, 1) for key, value in sorted(present.items())]
+        pages = [now[at : at + 2] for at in range(0, len(now), 2)]
+        for page in data.draw(st.permutations(pages)):
+            comparison.add_range((), page)
+        self.assertEqual(found(comparison), found(compared(past, present)))
+        self.assertEqual(comparison.has_past(), bool(past))
+
+    def test_cost_of_backup(self) -> None:
+        """Unchanged keys are not kept, and the free space is not read for each page."""
+        checks = []
+        self.patch(temporary_files, "require_space", checks.append)
+        keys = [b"%03d" % number for number in range(200)]
+        comparison = Comparison()
+        comparison.add_changes(put(2, key) for key in reversed(keys))
+        for key in keys[1:]:
+            comparison.add_range((), [KeyValue(key, b"secret", 2, 2, 1)])
+        self.assertEqual(list(filter(comparison.past_value, keys)), [b"000"])
+        self.assertEqual(checks, [0])
 
     def test_forget(self) -> None:
         """Nothing stays of a source that has failed midway."""

@@ -10,7 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.e2db.models.schema import Schema
 from e2d.interfaces import Put
-from e2d.undo import tables
+from e2d.undo import temporary_files
 from e2d.undo.comparison import Comparison
 from e2d.undo.putting_back import UndoPlan, Writer
 from e2d.undo.sources import look_at_cluster
@@ -78,7 +78,9 @@ class CheckTests(SynchronousTestCase):
         """A full disk after the last write is no interruption of the restore."""
 
         def fill() -> None:
-            self.patch(tables, "require_space", lambda _: require_space(1 << 62))
+            self.patch(
+                temporary_files, "require_space", lambda _: require_space(1 << 62)
+            )
 
         self.assertEqual(self.damage_after([], fill), [Damage.UNCHECKED])
 

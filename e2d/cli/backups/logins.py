@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterator, Mapping
 from contextlib import asynccontextmanager, suppress
+from functools import partial
 from typing import BinaryIO
 
 from attrs import evolve, frozen
@@ -32,7 +33,7 @@ from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.support.deadlines import TimedOut, within
 from e2d.support.files import database_in, open_regular, reader_of
 from e2d.support.machine.threads import SnapshotThreads
-from e2d.undo.temporary_files import UndoError, require_space, scratch_file
+from e2d.undo.temporary_files import UndoError, require_space_and, scratch_file
 
 READ_ERRORS = (ArchiveError, StoreError, UndoError, OSError, BboltError)
 """What `fetched` and `read_users` may raise."""
@@ -64,11 +65,7 @@ async def fetched(fetcher: SnapshotFetcher, backup: Backup) -> AsyncIterator[Bin
     """Fetch a backup's snapshot, which has its users, into a temporary file."""
     size = 0 if backup.manifest is None else backup.manifest.snapshot_bytes
     with scratch_file(size) as file, progress_bar("reading users", size) as show:
-
-        def grown(done: int) -> None:
-            require_space(0)
-            show(done)
-
+        grown = partial(require_space_and, show)
         await fetcher.write(evolve(backup, up_to=None), file, grown)
         file.flush()
         yield file

@@ -8,13 +8,12 @@ from e2d.interfaces import KeyValue
 from e2d.undo.comparison import Comparison, Kind
 from e2d.undo.kubernetes.envelope import Envelope, Reference, read_envelope
 from e2d.undo.kubernetes.keys import Kubernetes, Place
-from e2d.undo.temporary_files import require_space
 
 UNKNOWN = b""
 """Stands for the key of an owner that existed at neither time."""
 
-_OBJECTS_PER_CHECK = 1000
-"""The metadata of so many objects takes a few megabytes."""
+_METADATA_BYTES = 2048
+"""Roughly the memory that the metadata of one object takes."""
 
 
 class Objects(Comparison):
@@ -45,7 +44,8 @@ class Objects(Comparison):
         Kubernetes objects now in it.
         """
         super().add_range(then, now)
-        require_space(0)  # unchanged objects take memory too
+        # Unchanged objects take memory too.
+        self._growth.add(len(now), len(now) * _METADATA_BYTES)
         for item in now:
             if self.cluster.place(item.key):
                 self.now[item.key] = _read(item.value)
@@ -65,9 +65,8 @@ class Objects(Comparison):
         self.then = dict(self.now)
         for added in self.differences(Kind.ADDED):
             self.then.pop(added.key, None)
-        for number, old in enumerate(self.as_written()):
-            if number % _OBJECTS_PER_CHECK == 0:
-                require_space(0)
+        for old in self.as_written():
+            self._growth.add(1, _METADATA_BYTES)
             if self.cluster.place(old.key):
                 self.then[old.key] = _read(old.was)
                 if old.now is not None:

@@ -33,10 +33,11 @@ class _StoredRows(Comparison):
     """
 
     def add_changes(self, changes: Iterable[Change]) -> None:
-        self.add_past(
+        rows = [
             (split_row(row)[0], 0, revision, None if is_delete else row)
             for revision, is_delete, row in changes
-        )
+        ]
+        self.add_writes(rows)
 
 
 async def older_from_cluster(
