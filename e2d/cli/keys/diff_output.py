@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import sys
 from collections.abc import Iterable, Iterator
 from itertools import islice
@@ -11,6 +10,7 @@ import click
 from attrs import define
 
 from e2d.cli.key_access import word
+from e2d.cli.keys.json_stream import stream_json
 from e2d.cli.keys.undo_output import as_base64, counted_keys, past_document, short_key
 from e2d.cli.keys.values import ValueText
 from e2d.cluster.maintenance.prefixes import PrefixCounter
@@ -129,20 +129,26 @@ def print_diff_as_json(
     """Stream the keys that differ from their past state as one JSON document."""
     found = {kind: Found() for kind in Kind}
     head = past_document(past) | ({"to": past_document(to)} if to else {})
-    separator = ""
-    sys.stdout.write(json.dumps(head).removesuffix("}") + ', "keys": [')
-    for kind, counted in found.items():
-        for difference in counted.among(comparison.differences(kind)):
-            document = {
-                "change": kind,
-                "key": as_base64(difference.key),
-                "lease_gone": bool(difference.lease_gone),
-            }
-            if values:
-                document["was"] = as_base64(difference.was)
-                document["now"] = as_base64(difference.now)
-            sys.stdout.write(separator + json.dumps(document))
-            separator = ", "
-    sums = {kind.value: found[kind].keys for kind in Kind}
-    sums["own"] = sum(counted.own for counted in found.values())
-    click.echo(f'], "counts": {json.dumps(sums)}}}')
+    keys = (
+        _key_document(difference, values=values)
+        for kind, counted in found.items()
+        for difference in counted.among(comparison.differences(kind))
+    )
+
+    def counts() -> dict[str, int]:
+        own = sum(counted.own for counted in found.values())
+        return {kind.value: found[kind].keys for kind in Kind} | {"own": own}
+
+    stream_json(head | {"keys": keys, "counts": counts})
+
+
+def _key_document(difference: Difference, *, values: bool) -> dict[str, object]:
+    document: dict[str, object] = {
+        "change": difference.kind,
+        "key": as_base64(difference.key),
+        "lease_gone": bool(difference.lease_gone),
+    }
+    if values:
+        document["was"] = as_base64(difference.was)
+        document["now"] = as_base64(difference.now)
+    return document
