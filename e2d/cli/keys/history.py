@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from datetime import UTC, datetime, timedelta
+from datetime import datetime, timedelta
 from functools import partial
 from typing import TYPE_CHECKING, cast
 
@@ -173,6 +173,7 @@ async def _read(
     values: bool,
     every_key: bool,
 ) -> HistoryReader:
+    from e2d.support.machine.clock import wall_clock
     from e2d.undo.history_reading import HistoryReader
     from e2d.undo.key_history import KeyHistory
     from e2d.undo.kubernetes.object_history import ObjectHistory
@@ -187,7 +188,7 @@ async def _read(
         history=changes,
         cluster=session.cluster if session.serves(generation) else None,
         backups=session.backups,
-        wall_clock=_now,
+        wall_clock=wall_clock,
         generation=generation,
     )
     await reader.read(since, until)
@@ -240,14 +241,12 @@ def _span(
     since: str | None, until: str | None
 ) -> tuple[int | datetime, int | datetime | None]:
     """Read the options ``--since`` and ``--until``."""
+    from e2d.support.machine.clock import wall_clock
+
     end = None if until is None else revision_or_time(until, "--until")
     if not since:
-        return (end if isinstance(end, datetime) else _now()) - _DEFAULT_SPAN, end
+        return (end if isinstance(end, datetime) else wall_clock()) - _DEFAULT_SPAN, end
     start = revision_or_time(since, "--since")
     if is_before(end, start):
         raise WrongUsage("--until is before --since")
     return start, end
-
-
-def _now() -> datetime:
-    return datetime.now(UTC)  # noqa: TID251 - a command has no other clock

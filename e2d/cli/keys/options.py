@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Sequence
-from datetime import UTC, datetime
+from datetime import datetime
 from functools import wraps
 from os.path import abspath
 from typing import Any
@@ -35,8 +35,9 @@ def revision_or_time(text: str, option: str) -> int | datetime:
     """Read the value of an option that takes a revision, an age or a past time."""
     if re.fullmatch("[0-9]{1,18}", text):
         return int(text)
-    now_at = datetime.now(UTC)  # noqa: TID251 - a command has no other clock
-    return parse_moment(text, now_at, option)
+    from e2d.support.machine.clock import wall_clock
+
+    return parse_moment(text, wall_clock(), option)
 
 
 def is_before(one: int | datetime | None, other: int | datetime) -> bool:

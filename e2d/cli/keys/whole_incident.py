@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from datetime import UTC, datetime
-from functools import partial
 
 from e2d.archive.rows import Selection
 from e2d.cli.backups.session import Session
 from e2d.cli.keys.incidents import IncidentReport
 from e2d.interfaces import EtcdRefused
 from e2d.model.changes import MAX_BACKLOG
+from e2d.support.machine.clock import wall_clock
 from e2d.undo.history_reading import HistoryReader
 from e2d.undo.key_history import Revisions
 from e2d.undo.kubernetes.deletions import find_deletions
@@ -51,7 +50,7 @@ async def whole_incident(
         history=history,
         cluster=cluster,
         backups=session.backups,
-        wall_clock=partial(datetime.now, UTC),  # noqa: TID251 - a command has no other
+        wall_clock=wall_clock,
         generation=generation,
         limit=until + _REVISIONS_AFTER,
     )
