@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import re
-from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
+from functools import cached_property
 
 from attrs import frozen
 
@@ -85,10 +86,20 @@ class Catalogue:
     has_founding: bool = False
     marks: tuple[SnapshotName, ...] = ()
 
-    @property
+    @cached_property
     def folders(self) -> tuple[ClusterFolder, ...]:
         """The folders of the clusters that have complete backups, sorted."""
-        return tuple(sorted({stored.name.folder for stored in self.snapshots}))
+        return tuple(sorted(self.snapshot_names))
+
+    @cached_property
+    def snapshot_names(self) -> Mapping[ClusterFolder, Sequence[SnapshotName]]:
+        """The names in ``snapshots``, by folder."""
+        return _by_folder(stored.name for stored in self.snapshots)
+
+    @cached_property
+    def log_names(self) -> Mapping[ClusterFolder, Sequence[LogName]]:
+        """The names in ``log``, by folder."""
+        return _by_folder(part.name for part in self.log)
 
     @property
     def seen(self) -> set[ClusterFolder]:
@@ -97,9 +108,8 @@ class Catalogue:
         unfinished upload or a change log.
         """
         named = {name.folder for name in (*self.unfinished, *self.missing)}
-        named |= {part.name.folder for part in self.log}
         places = (ClusterFolder.parse(name.rpartition("/")[0]) for name in self.unknown)
-        return named.union(self.with_heartbeat, filter(None, places))
+        return named.union(self.log_names, self.with_heartbeat, filter(None, places))
 
     @property
     def folder_bytes(self) -> Counter[ClusterFolder]:
@@ -114,9 +124,7 @@ class Catalogue:
     def unmarked_folders(self) -> set[ClusterFolder]:
         """The folders with a change log, or with a snapshot that no mark can keep."""
         unmarked = (stored for stored in self.snapshots if not stored.is_marked)
-        return {stored.name.folder for stored in unmarked}.union(
-            part.name.folder for part in self.log
-        )
+        return {stored.name.folder for stored in unmarked}.union(self.log_names)
 
     def is_stray(self, folder: ClusterFolder) -> bool:
         """
@@ -125,7 +133,7 @@ class Catalogue:
         """
         used = {name.folder for name in (*self.unfinished, *self.missing)}
         used.update(self.folders)
-        used.update(place for place, _revision, _name in self.traces())
+        used.update(place for place, _revision, _name in self.traces)
         others = (name for name in self.unknown if name.startswith(f"{folder}/"))
         return folder not in used and not any(".json" in name for name in others)
 
@@ -138,24 +146,26 @@ class Catalogue:
 
     def newest_in(self, folder: ClusterFolder) -> SnapshotName | None:
         """The newest backup of one cluster; None if it has none."""
-        own = (stored.name for stored in self.snapshots if stored.name.folder == folder)
-        return max(own, default=None)
+        return max(self.snapshot_names.get(folder, ()), default=None)
 
-    def traces(self) -> Iterator[tuple[ClusterFolder, int, str]]:
+    @cached_property
+    def traces(self) -> Sequence[tuple[ClusterFolder, int, str]]:
         """
-        Yield the folder, revision and name of each object that hints at a missing
-        backup.
+        The folder, revision and name of each object that hints at a missing backup.
 
         Such an object is either a copying tool's temporary file, or part of the change
         log of a cluster that has no snapshot.
         """
-        folders = self.folders
-        for part in self.log:
-            if part.name.folder not in folders:
-                yield part.name.folder, part.name.last, str(part.name)
-        for found in filter(None, map(_TEMPORARY.fullmatch, self.unknown)):
-            if folder := ClusterFolder.parse(found[1]):
-                yield folder, int(found[2]), found[0]
+        traces = [
+            (part.name.folder, part.name.last, str(part.name))
+            for part in self.log
+            if part.name.folder not in self.snapshot_names
+        ]
+        return traces + [
+            (folder, int(found[2]), found[0])
+            for found in filter(None, map(_TEMPORARY.fullmatch, self.unknown))
+            if (folder := ClusterFolder.parse(found[1]))
+        ]
 
     def matching(self, version: str) -> list[SnapshotName]:
         """
@@ -171,6 +181,15 @@ class Catalogue:
             for name in names
             if wanted in {name.version, str(name), _base_name(name)}
         ]
+
+
+def _by_folder[N: (SnapshotName, LogName)](
+    names: Iterable[N],
+) -> dict[ClusterFolder, list[N]]:
+    grouped = defaultdict(list)
+    for name in names:
+        grouped[name.folder].append(name)
+    return dict(grouped)
 
 
 def catalogue_of(objects: Iterable[tuple[str, int]]) -> Catalogue:

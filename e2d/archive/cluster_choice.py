@@ -42,15 +42,20 @@ with a warning, since half a copy of such a release's store may look the same.
 
 from __future__ import annotations
 
+from bisect import bisect, bisect_left
+from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime, timedelta
+from functools import cached_property
+from itertools import compress
+from operator import attrgetter
 
-from attrs import evolve, frozen
+from attrs import evolve, field, frozen
 
 from e2d.advice import Advice, Command
 from e2d.advice.recovery import KEEP_LATER_WRITES
-from e2d.archive.contents import Contents
+from e2d.archive.contents import Contents, for_all
 from e2d.archive.errors import ArchiveError
 from e2d.archive.history import History, Point
 from e2d.archive.manifest import ClusterHeartbeat
@@ -177,15 +182,22 @@ class Histories:
 
     _contents: Contents
     _own: ClusterFolder | None = None
+    _later: Counter[tuple[datetime, int | None]] = field(
+        factory=Counter, init=False, eq=False
+    )
 
     def of(self, folder: ClusterFolder) -> History:
         """The backups of one cluster."""
         return History(folder, self._contents)
 
-    @property
-    def all(self) -> list[History]:
+    @cached_property
+    def all(self) -> Sequence[History]:
         """The backups of each cluster with snapshots, the latest generation last."""
         return [self.of(folder) for folder in self._contents.catalogue.folders]
+
+    @cached_property
+    def _lineages(self) -> set[str]:
+        return {history.folder.lineage for history in self.all}
 
     # -- which cluster ---------------------------------------------------------------
 
@@ -196,7 +208,7 @@ class Histories:
         Empty if one cluster succeeds all others, or if the store has several lineages.
         See Note [Successors and forks].
         """
-        if len({history.folder.lineage for history in self.all}) != 1:
+        if len(self._lineages) != 1:
             return []
         return self._rivals_in(self.all)
 
@@ -385,39 +397,45 @@ class Histories:
         generation = max((folder.generation for folder in known), default=1)
         return all(
             folder.lineage == lineage
-            and (folder in own or folder.generation < generation)
+            and (folder.cluster_id == cluster_id or folder.generation < generation)
             for folder in folders
         )
 
-    def lines(self, generation: int | None = None) -> list[list[SnapshotName]]:
+    def last_line(
+        self, generation: int | None = None
+    ) -> tuple[list[SnapshotName], list[int]]:
         """
-        Group the snapshots so that a revision means only one state within a group.
+        Find the last generations, within which a revision means only one state.
 
-        After a restore, revisions may repeat. A group consists of whole generations.
+        After a restore, revisions may repeat.
+
+        :return: their snapshots, and the numbers of the generations before them.
         """
-        groups: list[list[SnapshotName]] = []
-        histories = self._candidates(generation) if self.all else []
+        histories = list(self._candidates(generation)) if self.all else []
         own = self._own
-        if (
-            own
-            and not generation
-            and all(history.folder != own for history in histories)
-        ):
+        folders = {history.folder for history in histories}
+        if own and not generation and own not in folders:
             histories.append(self.of(own))  # it has no snapshot yet
-        for index, history in enumerate(histories):
-            is_claimed = history.folder.generation in self._contents.catalogue.claimed
-            # A restore may have kept either of two rivals.
-            if not groups or not is_claimed or self._rivals_in(histories[:index]):
-                groups.append([])
-            groups[-1] += history.snapshots
-        return groups
 
-    def _candidates(self, generation: int | None) -> list[History]:
+        def begins_line(index: int) -> bool:
+            number = histories[index].folder.generation
+            if not index or number not in self._contents.catalogue.claimed:
+                return True
+            # A restore may have kept either of two rivals.
+            return bool(self._rivals_in(histories[max(0, index - MAX_WATCHED) : index]))
+
+        indexes = range(len(histories))
+        first = max(compress(indexes, for_all(begins_line, indexes)), default=0)
+        listed = for_all(lambda history: history.snapshots, histories[first:])
+        earlier = {history.folder.generation for history in histories[:first]}
+        return [name for names in listed for name in names], sorted(earlier)
+
+    def _candidates(self, generation: int | None) -> Sequence[History]:
         """
         The backups of the clusters that a request to restore may refer to; never empty.
         """
         histories = self.all
-        lineages = {history.folder.lineage for history in histories}
+        lineages = self._lineages
         if len(lineages) > 1:
             raise NotRestorable(
                 Advice(
@@ -431,22 +449,16 @@ class Histories:
                     f" {KEEP_LATER_WRITES}",
                 )
             )
+        number = attrgetter("folder.generation")  # by which they are sorted
         if generation is not None:
-            histories = [
-                history
-                for history in histories
-                if history.folder.generation == generation
-            ]
+            first = bisect_left(histories, generation, key=number)
+            histories = histories[first : bisect(histories, generation, key=number)]
             if len(histories) > 1:
                 raise self._ambiguous(
                     f"{len(histories)} clusters have that generation", histories
                 )
         elif (own := self._own) is not None:
-            histories = [
-                history
-                for history in histories
-                if history.folder.generation <= own.generation
-            ]
+            histories = histories[: bisect(histories, own.generation, key=number)]
         elif rivals := self.rivals():
             raise self._ambiguous(
                 "two or more clusters have written to the snapshot store side by side,"
@@ -554,7 +566,7 @@ class Histories:
         catalogue = self._contents.catalogue
         if catalogue.missing:
             raise NotListed(catalogue.missing[-1], "its manifest")
-        if trace := max(catalogue.traces(), default=None):
+        if trace := max(catalogue.traces, default=None):
             folder, _revision, witness = trace
             raise Incomplete(
                 "there are no snapshots, but the snapshot store is incomplete"
@@ -574,7 +586,7 @@ class Histories:
             is_later = _continues(name.folder, own, generation) and name > point.base
             if is_later and not self._contents.is_listed[name]:
                 raise NotListed(name, "its manifest")
-        traces = list(catalogue.traces())
+        traces = list(catalogue.traces)
         for restore in self._restores_after(own):
             source = restore.source
             if isinstance(source, SnapshotSource) and (
@@ -609,15 +621,16 @@ class Histories:
             if _continues(name.folder, own, generation)
             and (name.folder, name.revision) > (own, point.revision)
         ]
-        later = {
-            folder.generation
-            for folder in catalogue.seen
-            if _continues(folder, own, None)
-        }
-        later |= {restore.generation for restore in self._restores_after(own)}
-        later -= {folder.generation for folder in catalogue.folders}
-        if later and generation is None:
-            signs.append(f"generation {max(later)} was begun, but has no snapshot")
+        if generation is None:
+            later = {
+                folder.generation
+                for folder in catalogue.seen
+                if _continues(folder, own, None)
+            }
+            later |= {restore.generation for restore in self._restores_after(own)}
+            later -= {folder.generation for folder in catalogue.folders}
+            if later:
+                signs.append(f"generation {max(later)} was begun, but has no snapshot")
         warnings = [_UNFINISHED_COPY_WARNING.format(sign) for sign in signs[-1:]]
         if unreadable := self._contents.unreadable:
             warnings.append(_UNREADABLE_WARNING.format(max(unreadable).generation))
@@ -695,9 +708,8 @@ class Histories:
         :raises NotRestorable: several generations had that revision.
         """
         histories = self._candidates(generation) if self.all else []
-        having = {
-            history.folder: history for history in histories if history.had(revision)
-        }
+        had = for_all(lambda history: history.had(revision), histories)
+        having = {history.folder: history for history in compress(histories, had)}
         if own_has_it and self._own is not None:
             having[self._own] = self.of(self._own)
         if len(having) > 1:
@@ -720,8 +732,11 @@ class Histories:
             first = history.snapshots[0].revision
             return max(first - revision, revision - history.last_revision)
 
-        owner = self.require_one(revision, generation)
-        return owner or min(reversed(self._candidates(generation)), key=distance)
+        if owner := self.require_one(revision, generation):
+            return owner
+        histories = self._candidates(generation)[::-1]
+        distances = for_all(distance, histories)
+        return histories[distances.index(min(distances))]
 
     def containing(self, revision: int, generation: int | None) -> SnapshotName | None:
         """
@@ -730,19 +745,25 @@ class Histories:
         """
         owner = self.require_one(revision, generation)
         histories = [owner] if owner else self._candidates(generation)
-        later = []
-        for history in histories:
-            later += [name for name in history.snapshots if name.revision >= revision]
+        listed = for_all(lambda history: history.snapshots, histories)
+        later = [name for own in listed for name in own if name.revision >= revision]
         return min(later, key=lambda name: name.revision, default=None)
 
     def _at_time(self, moment: datetime, generation: int | None) -> Point:
-        """The last backed-up state that a cluster provably had reached by a time."""
+        """
+        The last backed-up state that a cluster provably had reached by a time.
+
+        ``_later`` counts the clusters that had none, so that the search goes on behind
+        them when it is repeated after ``Unread``.
+        """
         histories = self._candidates(generation)
-        for index, history in reversed(list(enumerate(histories))):
+        for index in reversed(range(len(histories) - self._later[moment, generation])):
+            history = histories[index]
             point = history.at_time(moment)
             if point is not None:
                 self._require_ended(histories[:index], history, point)
                 return point
+            self._later[moment, generation] += 1
         raise histories[0].too_old(f"{moment:%Y-%m-%d %H:%M:%S %Z}")
 
     def _require_none_removed(self, own: ClusterFolder, moment: datetime) -> None:

@@ -6,11 +6,13 @@ Note [Reading on demand]
 A store may have a million objects, and an answer depends on a few of them. So the
 answers come from `Contents`, whose tables begin empty. A missing entry raises `Unread`:
 `e2d.snapshots.reading.contents` reads that entry from the store, and asks again.
+A question about each of many generations uses `for_all`, or it would start over for
+each of them.
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Collection, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
 from datetime import datetime
 from typing import Any
 
@@ -38,7 +40,7 @@ class Table[K, V](dict[K, V]):
         self.read = read
 
     def __missing__(self, key: K) -> V:
-        raise Unread(self, key)
+        raise Unread([(self, key)])
 
 
 class Unread(Exception):
@@ -47,11 +49,30 @@ class Unread(Exception):
     answered.
 
     See Note [Reading on demand].
+
+    :ivar entries: each missing key, with its table. They may repeat.
     """
 
-    def __init__(self, table: Table[Any, Any], key: object) -> None:
-        self.table = table
-        self.key = key
+    def __init__(self, entries: Sequence[tuple[Table[Any, Any], object]]) -> None:
+        self.entries = entries
+
+
+def for_all[T, A](question: Callable[[T], A], subjects: Iterable[T]) -> list[A]:
+    """
+    Answer a question about each subject.
+
+    :raises Unread: with what all the answers lack.
+    """
+    answers = []
+    entries: list[tuple[Table[Any, Any], object]] = []
+    for subject in subjects:
+        try:
+            answers.append(question(subject))
+        except Unread as unread:
+            entries += unread.entries
+    if entries:
+        raise Unread(entries)
+    return answers
 
 
 class Marks(list[Mark]):

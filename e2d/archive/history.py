@@ -177,13 +177,13 @@ class History:
 
     def backup_times(self) -> list[datetime]:
         """The times at which this cluster's listed snapshots were taken."""
-        names = (stored.name for stored in self._contents.catalogue.snapshots)
-        return [name.taken_at for name in names if name.folder == self.folder]
+        names = self._contents.catalogue.snapshot_names.get(self.folder, ())
+        return [name.taken_at for name in names]
 
     def logged_times(self) -> list[datetime]:
         """The end times of this cluster's listed change log objects."""
-        names = (part.name for part in self._contents.catalogue.log)
-        return [name.ended_at for name in names if name.folder == self.folder]
+        names = self._contents.catalogue.log_names.get(self.folder, ())
+        return [name.ended_at for name in names]
 
     @property
     def last_object(self) -> LogName | None:
@@ -297,7 +297,7 @@ class History:
         A snapshot counts even if only its manifest is listed.
         """
         catalogue = self._contents.catalogue
-        names = (*catalogue.missing, *(stored.name for stored in catalogue.snapshots))
+        names = (*catalogue.missing, *catalogue.snapshot_names.get(self.folder, ()))
         own = sorted(name for name in names if name.folder == self.folder)
         last = reversed(own[-COMPARED_SNAPSHOTS:])
         return list(takewhile(lambda name: name.version != version, last))

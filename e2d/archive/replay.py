@@ -17,7 +17,6 @@ from __future__ import annotations
 
 import hashlib
 import heapq
-from bisect import bisect_right
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import groupby
@@ -44,7 +43,7 @@ from e2d.archive.segments import (
     fingerprint,
     new_decompressor,
 )
-from e2d.model.changes import Change, has_hole
+from e2d.model.changes import Change, between, has_hole
 
 GONE_LEASE_SECONDS = 61
 """
@@ -56,8 +55,6 @@ restore waits, since its holder has already given up.
 
 
 _OTHER_REVISIONS = "a segment does not have the revisions that its header states"
-
-_revision_of = itemgetter(0)
 
 
 class OtherHistory(ArchiveError):
@@ -206,7 +203,7 @@ class Replay:
                 deque(parts, maxlen=0)  # damage shows only at the end of the payload
                 raise OtherHistory(self.revision)
             self._is_torn = self._is_torn or bool(part.changes)
-            newest.add(_between(part.changes, last - 1, last))
+            newest.add(between(part.changes, last - 1, last))
             ttls.update(part.leases)
             self._append(part.changes, last, ttls)
         overlap = known.compacted if self._is_compacted else known.whole
@@ -233,7 +230,7 @@ class Replay:
         """
         if self._keys is None:
             return
-        new = _between(changes, self.revision, last)
+        new = between(changes, self.revision, last)
         self._keys.add(self._rows(new))
         for _revision, is_delete, row in new:
             if not ttls:
@@ -272,12 +269,6 @@ class Replay:
             rows = (next(same) for _, same in groupby(merged, itemgetter(0)))
             self._file.replace(b"lease").add(rows)
         return self._file.commit()
-
-
-def _between(changes: Sequence[Change], after: int, last: int) -> Sequence[Change]:
-    """Of changes that are in order, those above one revision and up to another."""
-    start = bisect_right(changes, after, key=_revision_of)
-    return changes[start : bisect_right(changes, last, key=_revision_of)]
 
 
 def _parse[T](parser: Callable[[bytes], T], row: bytes) -> T:

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable
+from bisect import bisect_right
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from operator import itemgetter
 from typing import NamedTuple
 
 from attrs import frozen
@@ -14,6 +16,8 @@ The maximum number of revisions that a watch of etcd may be behind.
 For each 10,000 revisions, etcd reads all that are left, under a lock that writes need.
 So the cost grows with the square of the backlog.
 """
+
+_revision_of = itemgetter(0)
 
 
 class Change(NamedTuple):
@@ -43,6 +47,12 @@ class Changes:
 
 
 TakeChanges = Callable[[Changes], Awaitable[None]]
+
+
+def between(changes: Sequence[Change], after: int, last: int) -> Sequence[Change]:
+    """Of changes that are in order, those above one revision and up to another."""
+    start = bisect_right(changes, after, key=_revision_of)
+    return changes[start : bisect_right(changes, last, key=_revision_of)]
 
 
 def has_hole(changes: Iterable[Change], reached: int) -> bool:

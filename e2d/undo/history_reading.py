@@ -8,10 +8,9 @@ has the history since its last compaction, and is fetched only to fill gaps.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable, Iterator
 from contextlib import suppress
 from datetime import datetime
-from functools import partial
 from itertools import takewhile
 
 from attrs import define, field
@@ -28,11 +27,18 @@ from e2d.archive.rows import Selection
 from e2d.archive.segments import Mark, Segment
 from e2d.etcd.compaction import oldest_revision
 from e2d.interfaces import EtcdRefused, ObjectMissing, StoreError
+from e2d.interfaces.progress import no_progress
 from e2d.model import Revision
-from e2d.model.changes import MAX_BACKLOG
+from e2d.model.changes import MAX_BACKLOG, between
 from e2d.snapshots.reading.backup_store import BackupStore
 from e2d.snapshots.reading.change_log import LogReader
-from e2d.undo.key_history import ALL_REVISIONS, KeyHistory, Moment, Revisions
+from e2d.undo.key_history import (
+    ALL_REVISIONS,
+    HistoryEntry,
+    KeyHistory,
+    Moment,
+    Revisions,
+)
 from e2d.undo.kubernetes.object_history import MAX_DELETES, ObjectHistory
 from e2d.undo.kubernetes.older_values import older_from_backups, older_from_cluster
 from e2d.undo.sources import Backups, ServingCluster
@@ -61,6 +67,11 @@ snapshots before etcd is asked.
 
 That spares etcd, which would have to read all changes after the missing revisions.
 """
+
+_MANY_WRITES = 100_000
+"""To go through so many writes of a history takes about a second."""
+
+_ENTRIES_PER_STEP = 1000
 
 
 @define(eq=False, kw_only=True)
@@ -186,6 +197,22 @@ class HistoryReader:
         at = self.history.moment(self.span.last + 1)
         return at._replace(before=at.after)
 
+    def with_progress(
+        self, label: str, entries: Iterable[HistoryEntry]
+    ) -> Iterator[HistoryEntry]:
+        """Yield the entries from ``span`` up to ``until``, with a bar if many."""
+        total = self.history.count_writes(self.span.after, self.until)
+        source = self.cluster or self.backups
+        progress = source.progress if source and total > _MANY_WRITES else no_progress
+        done = 0
+        with progress(label, total) as show:
+            for number, entry in enumerate(entries):
+                done += entry.puts + entry.deletes
+                if number % _ENTRIES_PER_STEP == 0:
+                    show(done)
+                yield entry
+            show(total)
+
     def proves_unchanged(self, keys: Selection) -> bool:
         """
         Whether the requested history was read completely, and changes none of the keys.
@@ -236,12 +263,10 @@ class HistoryReader:
         :param since: the revision or time from which the history is wanted.
         :param until: likewise, up to which; None for all.
         """
-        lines = await backups.ask(lambda histories: histories.lines(self.generation))
-        own = lines.pop() if lines else []
-        self.ends = await backups.ask(lambda histories: histories.noted_ends())
-        self.earlier = sorted(
-            {name.folder.generation for line in lines for name in line}
+        own, self.earlier = await backups.ask(
+            lambda histories: histories.last_line(self.generation)
         )
+        self.ends = await backups.ask(lambda histories: histories.noted_ends())
         self.snapshots = sorted(own, key=lambda name: name.revision)
         marks = [mark_of(name) for name in self.snapshots]
         for mark in marks:
@@ -380,8 +405,15 @@ class HistoryReader:
         if only_missing:
             wanted = [part for part in wanted if self._lacks_part_of(part)]
         reader = backups.fetcher.log
-        size = 0
+        size = in_part = 0
         total = sum(part.stored_bytes for part in wanted)
+
+        def take(segment: Segment) -> None:
+            nonlocal in_part
+            self._take(reader, segment)
+            in_part += len(segment.head) + segment.payload.size_bytes
+            show(size + in_part)
+
         with (
             backups.progress("reading the change log", total) as show,
             reader.ahead(wanted),
@@ -390,7 +422,7 @@ class HistoryReader:
                 if self.cluster is None or folder != self.cluster.folder:
                     self._extend_to(part.name.last)
                 try:
-                    await reader.read(part.name, partial(self._take, reader))
+                    await reader.read(part.name, take)
                 except KeyMissing as error:
                     self._key_missing = error
                 except ArchiveError as error:
@@ -398,7 +430,7 @@ class HistoryReader:
                     if str(error) not in self.problems:
                         self.problems.append(str(error))
                 done.add(part)
-                size += part.stored_bytes
+                size, in_part = size + part.stored_bytes, 0
                 show(size)
 
     def _lacks_part_of(self, stored: LogObject) -> bool:
@@ -421,11 +453,7 @@ class HistoryReader:
             self.history.next_source()
             try:
                 for part in reader.open(segment):
-                    self.history.add(
-                        change
-                        for change in part.changes
-                        if change.revision <= span.last
-                    )
+                    self.history.add(between(part.changes, 0, span.last))
             except KeyMissing as error:
                 self._key_missing = error
                 return

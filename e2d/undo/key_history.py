@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterable, Iterator, Sequence
 from datetime import UTC, datetime
+from functools import lru_cache
 from itertools import groupby
 from operator import attrgetter
 from typing import Any, NamedTuple
-
-from attrs import evolve, frozen
 
 from e2d.archive.rows import Selection, key_in, split_row
 from e2d.archive.segments import TIME_TOLERANCE, Mark
@@ -18,7 +18,7 @@ from e2d.undo import key_writes
 from e2d.undo.kubernetes.envelope import is_marked
 from e2d.undo.kubernetes.keys import ROOTS, Kubernetes
 from e2d.undo.narrowing import Bounds, bounds_of
-from e2d.undo.temporary_files import require_space, scratch_database
+from e2d.undo.temporary_files import Growth, scratch_database
 
 _RUN_REVISIONS = 100
 """
@@ -77,6 +77,10 @@ SELECT revision, puts, deletes, key, value, marked, lowest, highest, {TIMES}
 FROM changes AS c WHERE revision > ? AND revision <= ? ORDER BY revision
 """  # noqa: S608 - a constant
 
+_WRITES = """
+SELECT total(puts + deletes) FROM changes WHERE revision > ? AND revision <= ?
+"""
+
 _LAST_BY = """
 SELECT min(revision) FROM marks
 WHERE revision > (SELECT ifnull(max(revision), 0) FROM marks WHERE began <= ?)
@@ -128,11 +132,10 @@ class Moment(NamedTuple):
         return later.revision - self.revision <= seconds * _REVISIONS_PER_SECOND
 
 
-@frozen(kw_only=True)
-class HistoryEntry:
+class HistoryEntry(NamedTuple):
     """
     An entry in a history of etcd keys: one revision, or a series of revisions that only
-    delete keys.
+    delete keys. This is a tuple, since there may be millions.
 
     :param key: the first key that was changed.
     :param value: the value of that key, if it was put and values are kept.
@@ -209,18 +212,19 @@ class KeyHistory:
         )
         self.known: list[Revisions] = []
         self._source = 0
+        self._last_mark: Mark | None = None
+        self._growth = Growth()
 
     def next_source(self) -> None:
         """
         Begin reading the key history from another source (etcd or a backup), which may
         repeat revisions already added.
         """
-        require_space(0)
         self._source += 1
 
-    def add(self, changes: Iterable[Change]) -> None:
+    def add(self, changes: Sequence[Change]) -> None:
         """Record the changes that concern the selected keys; give them oldest first."""
-        require_space(0)
+        self._growth.add(len(changes), sum(len(change.row) for change in changes))
         wanted = self.selection
         # An agent's key is deleted whenever it stops, which is no mistake to undo.
         hidden = () if wanted.key.startswith(PREFIX) else (AGENTS,)
@@ -244,7 +248,7 @@ class KeyHistory:
         roots = self.selection.key if isinstance(self.selection, Kubernetes) else ROOTS
         marks = key.startswith(roots) and is_marked(value)
         deleted = [key_in(change.row) for change in changes if change.is_delete]
-        gone = [each for each in deleted if not each.startswith((PREFIX, VOLATILE))]
+        gone = [name for name in deleted if not name.startswith((PREFIX, VOLATILE))]
         bounds = bounds_of(*gone, *([key] if marks else [])) or (None, None)
         kept = value if self._values and not is_delete else None
         puts = len(changes) - len(deleted)
@@ -266,8 +270,10 @@ class KeyHistory:
         """
         Record a time at which the cluster had a revision, to date the changes of keys.
         """
-        times = (mark.began_at.timestamp(), mark.ended_at.timestamp())
-        self._database.execute(_MARK, (mark.revision, *times))
+        if mark != self._last_mark:  # a segment begins where the last one ended
+            times = (mark.began_at.timestamp(), mark.ended_at.timestamp())
+            self._database.execute(_MARK, (mark.revision, *times))
+            self._last_mark = mark
 
     def moment(self, revision: int) -> Moment:
         """Look up the times between which a revision was written."""
@@ -293,24 +299,32 @@ class KeyHistory:
 
     def cover(self, span: Revisions) -> None:
         """Record that the history has all changes in a range of revisions."""
-        merged: list[Revisions] = []
-        for after, last in sorted([*self.known, span]):
-            if merged and after <= merged[-1].last:
-                before = merged.pop()
-                merged.append(Revisions(before.after, max(last, before.last)))
-            elif after < last:
-                merged.append(Revisions(after, last))
-        self.known = merged
+        after, last = span
+        place = self._touching(span)
+        if near := self.known[place]:
+            after, last = min(after, near[0].after), max(last, near[-1].last)
+        if after < last:
+            self.known[place] = [Revisions(after, last)]
+
+    def _touching(self, span: Revisions) -> slice:
+        """Where ``known`` has the ranges that overlap or adjoin a range."""
+        after, last = span
+        first = bisect_left(self.known, after, key=attrgetter("last"))
+        return slice(first, bisect_right(self.known, last, key=attrgetter("after")))
 
     def missing(self, span: Revisions) -> list[Revisions]:
         """The parts of a range of revisions whose changes have not been read yet."""
         at, end = span
         gaps = []
-        for after, last in [*self.known, (end, end)]:
+        for after, last in [*self.known[self._touching(span)], (end, end)]:
             if at < min(after, end):
                 gaps.append(Revisions(at, min(after, end)))
             at = max(at, last)
         return gaps
+
+    def count_writes(self, after: int, until: int) -> int:
+        """The number of puts and deletes in a range of revisions."""
+        return int(self._database.execute(_WRITES, (after, until)).fetchone()[0])
 
     def revisions(
         self, after: int, until: int = ALL_REVISIONS.last
@@ -331,7 +345,7 @@ class KeyHistory:
             elif entry.marks:
                 marked[entry.key] = earlier or entry.revision
             goes_on = earlier is not None and (entry.marks or entry.deletes)
-            yield evolve(entry, marked_at=earlier) if goes_on else entry
+            yield entry._replace(marked_at=earlier) if goes_on else entry
 
     def entries(
         self, after: int, until: int = ALL_REVISIONS.last
@@ -345,9 +359,9 @@ class KeyHistory:
         for entry in self.revisions(after, until):
             if run is not None and last is not None and _continues(last, entry):
                 deletes = run.deletes + entry.deletes
-                run = evolve(run, last_revision=entry.revision, deletes=deletes)
+                run = run._replace(last_revision=entry.revision, deletes=deletes)
                 if entry.began < run.began:
-                    run = evolve(run, marked_at=entry.began)
+                    run = run._replace(marked_at=entry.began)
             else:
                 if run is not None:
                     yield run
@@ -368,9 +382,14 @@ def _entry(row: tuple[Any, ...]) -> HistoryEntry:
         value=value,
         marked_at=revision if marked else None,
         bounds=() if lowest is None else (lowest, highest),
-        after=None if after is None else datetime.fromtimestamp(after, UTC),
-        before=None if before is None else datetime.fromtimestamp(before, UTC),
+        after=_time(after),
+        before=_time(before),
     )
+
+
+@lru_cache(maxsize=4)  # neighbouring revisions have the same times
+def _time(seconds: float | None) -> datetime | None:
+    return None if seconds is None else datetime.fromtimestamp(seconds, UTC)
 
 
 def bulk_of(history: KeyHistory, delete: HistoryEntry) -> Bounds:
@@ -413,7 +432,7 @@ def bursts_in(entries: Iterable[HistoryEntry]) -> Iterator[Burst]:
             puts += entry.is_exact or puts < _RUN_REVISIONS
             continue
         if burst and _is_near(
-            burst.last, evolve(entry, revision=entry.revision - puts)
+            burst.last, entry._replace(revision=entry.revision - puts)
         ):
             began = min(burst.began, entry.began)
             bounds = bounds_of(*burst.bounds, *entry.bounds)
@@ -425,12 +444,6 @@ def bursts_in(entries: Iterable[HistoryEntry]) -> Iterator[Burst]:
         puts = 0
     if burst:
         yield burst
-
-
-def burst_of(entries: Iterable[HistoryEntry], delete: HistoryEntry) -> Burst:
-    """Find the burst to which one of the entries belongs."""
-    bursts = bursts_in(entries)
-    return next(burst for burst in bursts if burst.last.revision >= delete.revision)
 
 
 def _continues(last: HistoryEntry, entry: HistoryEntry) -> bool:

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import AsyncIterator, Callable, Sequence
-from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 from operator import attrgetter
+from os import SEEK_END
 
 from attrs import define, evolve, field, frozen
 
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
-from e2d.archive.bbolt.reader import BboltError, open_database
+from e2d.archive.bbolt.reader import BboltError, Read, open_database
 from e2d.archive.cluster_choice import Histories
 from e2d.archive.errors import ArchiveError
 from e2d.archive.names import ClusterFolder
@@ -24,6 +24,7 @@ from e2d.etcd.data.records import is_own_folder
 from e2d.etcd.key_scan import KeyScan
 from e2d.etcd.page_limit import PageLimit
 from e2d.interfaces import KeyValue
+from e2d.interfaces.progress import ShowProgress, no_progress
 from e2d.model import ClusterID, Revision
 from e2d.model.changes import Change
 from e2d.snapshots.reading.choosing import Backup
@@ -33,10 +34,12 @@ from e2d.snapshots.reading.outline import catalogue_in
 from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.support.files import reader_of
 from e2d.undo.kubernetes.keys import Kubernetes
-from e2d.undo.temporary_files import UndoError, require_space, scratch_file
-
-type ShowProgress = Callable[[str, int], AbstractContextManager[Callable[[int], None]]]
-"""A function that shows a progress bar, given its label and total."""
+from e2d.undo.temporary_files import (
+    UndoError,
+    reporting,
+    require_space_and,
+    scratch_file,
+)
 
 type TakeKeys = Callable[[Sequence[KeyValue], Sequence[KeyValue]], None]
 """A callback that receives the past and the present keys of one range."""
@@ -147,7 +150,7 @@ class ServingCluster:
         parts = [Selection(prefix, is_prefix=True) for prefix in prefixes]
         if not cluster.is_wide:
             parts += [Selection(key, is_prefix=False) for key in cluster.own_keys]
-        quiet = evolve(self, progress=lambda *_: nullcontext(lambda _done: None))
+        quiet = evolve(self, progress=no_progress)
         with self.progress("reading", len(parts)) as show:
             for done, part in enumerate(parts, 1):
                 await quiet.read(part, at, take)
@@ -228,6 +231,7 @@ class Backups:
     progress: ShowProgress
     cluster: ServingCluster | None
     _histories: Histories | None = field(default=None, init=False)
+    _are_own: bool = field(default=False, init=False)
 
     async def ask[T](self, question: Callable[[Histories], T]) -> T:
         """Run a query on the backups. The store is searched only once for a command."""
@@ -235,7 +239,8 @@ class Backups:
         if self._histories is None:
             contents = self.fetcher.contents(await catalogue_in(self.fetcher.store))
             self._histories = Histories(contents, cluster.folder if cluster else None)
-        if cluster and not self._histories.belong_to(cluster.cluster_id):
+            self._are_own = not cluster or self._histories.belong_to(cluster.cluster_id)
+        if not self._are_own:
             raise UndoError(
                 f"{self.fetcher.store.url} has backups of another cluster: give this"
                 " cluster's configuration with -c, or a revision that etcd still has"
@@ -271,23 +276,24 @@ class Backups:
         size = 0 if backup.manifest is None else backup.manifest.snapshot_bytes
         with scratch_file(size) as file:
             with self.progress(f"fetching {backup.title}", size) as show:
-
-                def grown(done: int) -> None:
-                    require_space(0)  # the change log adds to it
-                    show(done)
-
+                grown = partial(require_space_and, show)  # the change log adds to it
                 await self.fetcher.write(backup, file, grown)
             file.flush()
+            size = file.seek(0, SEEK_END)
             try:
-                return await self._walk(file.fileno(), selection, take)
+                with self.progress("reading the backup's keys", size) as show:
+                    read = reporting(reader_of(file), show)
+                    compacted = await self._walk(read, selection, take)
+                    show(size)  # its free pages are not read
             except BboltError as error:
                 damaged = f"{backup.title}: the snapshot is damaged: {error}"
                 raise ArchiveError(damaged) from None
+        return compacted
 
     async def _walk(
-        self, file: int, selection: Selection, take: Callable[[Sequence[Change]], None]
+        self, read: Read, selection: Selection, take: Callable[[Sequence[Change]], None]
     ) -> int:
-        database = open_database(reader_of(file), whole=True)
+        database = open_database(read, whole=True)
         compacted = compacted_revision(database)
         batch = []
         size = 0

@@ -23,7 +23,7 @@ EDITS = {
     ],
     "less than is known": [
         (HISTORIES, "in reversed(catalogue.missing):", "in ():"),
-        (HISTORIES, "list(catalogue.traces())", "[]"),
+        (HISTORIES, "list(catalogue.traces)", "[]"),
         (HISTORIES, "traces.append(", "bool("),
         (HISTORY, "if reached < logged:", "if False:"),
     ],

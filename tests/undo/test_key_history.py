@@ -132,7 +132,7 @@ class SourceTests(SynchronousTestCase):
         """It drops only what the current source has brought in that span."""
         history = history_of(put(3, b"/a"))
         history.next_source()
-        history.add(put(revision, b"/a") for revision in (2, 3, 4, 5))
+        history.add([put(revision, b"/a") for revision in (2, 3, 4, 5)])
         history.discard((0, 4))
         self.assertEqual(lines(history), [(3, 3, 1, 0), (5, 5, 1, 0)])
         self.assertEqual([e.revision for e in history.writes.between(0, 9)], [3, 5])

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.archive.rows import Selection
-from e2d.undo.key_history import KeyHistory, burst_of
+from e2d.undo.key_history import KeyHistory, bursts_in
 from e2d.undo.kubernetes.envelope import MAX_BYTES, Envelope, is_marked, read_envelope
 from e2d.undo.kubernetes.keys import Kubernetes
 from e2d.undo.kubernetes.objects import Objects
@@ -181,8 +181,8 @@ class MarkTests(SynchronousTestCase):
             key = b"/registry/pods/shop/" + name
             value = as_json(document("a", marked=what == "mark"))
             history.add([delete(at, key) if what == "delete" else put(at, key, value)])
-        entries = list(history.revisions(0))
-        return burst_of(entries, entries[-1])[0]
+        *_, last = bursts_in(history.revisions(0))
+        return last.began
 
     def test_first(self) -> None:
         """Later puts still have the mark."""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import heapq
-import json
 import sys
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -16,6 +15,7 @@ from attrs import frozen
 
 from e2d.cli.backups.options import local_time
 from e2d.cli.key_access import word
+from e2d.cli.keys.json_stream import stream_json
 from e2d.cli.keys.suggestions import LARGE_DELETE_KEYS, DiffCommand, Suggestions
 from e2d.cli.keys.undo_output import (
     SHOWN,
@@ -108,8 +108,7 @@ def print_history(
             {"generation": other.reader.generation, **document(other)}
             for other in others
         ]
-        _write_json(document(own) | ({"earlier": earlier} if earlier else {}))
-        click.echo()
+        stream_json(document(own) | ({"earlier": earlier} if earlier else {}))
         return
     before = chain.from_iterable(
         _earlier_lines(other.reader, body(other), diff) for other in others
@@ -134,28 +133,6 @@ def _earlier_lines(
     yield Line("")
 
 
-def _write_json(value: object) -> None:
-    """Write JSON in which an iterator is a list, without holding its items."""
-    write = sys.stdout.write
-    if isinstance(value, dict):
-        write("{")
-        for place, (name, item) in enumerate(value.items()):
-            write(f"{', ' if place else ''}{json.dumps(name)}: ")
-            _write_json(item)
-        write("}")
-    elif isinstance(value, list | Iterator):
-        write("[")
-        for place, item in enumerate(value):
-            write(", " if place else "")
-            if isinstance(value, list):
-                _write_json(item)
-            else:
-                write(json.dumps(item))
-        write("]")
-    else:
-        write(json.dumps(value))
-
-
 def _print_warnings(readers: Sequence[HistoryReader]) -> None:
     for problem in [text for reader in readers for text in reader.problems][:SHOWN]:
         echo("warning: " + problem, err=True)
@@ -176,7 +153,8 @@ def select_changes(
     mark = None
     largest: list[tuple[int, int, HistoryEntry]] = []
     since = None if reader.clock_step else since
-    for entry in reader.history.entries(reader.span.after, reader.until):
+    entries = reader.history.entries(reader.span.after, reader.until)
+    for entry in reader.with_progress("choosing changes", entries):
         if not entry.precedes(since):
             count += 1
             last.append(entry)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from datetime import datetime
-from operator import attrgetter
 
 from attrs import frozen
 
@@ -12,7 +11,7 @@ from e2d.archive.rows import Selection
 from e2d.cli.keys.undo_output import counted_keys
 from e2d.cli.text import Line, Tone
 from e2d.undo.history_reading import HistoryReader
-from e2d.undo.key_history import Burst, HistoryEntry, bulk_of, burst_of, bursts_in
+from e2d.undo.key_history import Burst, HistoryEntry, bulk_of, bursts_in
 from e2d.undo.kubernetes.keys import ROOTS
 from e2d.undo.narrowing import Bounds, narrowest
 
@@ -53,24 +52,32 @@ class Suggestions:
                 " what was deleted together, and how to undo it.",
                 Tone.CAUTION,
             )
-        series = self._largest_series(_DWARFS * max(1, top.deletes), since)
+        burst, series = self._bursts(top, since)
         if series is None:
-            yield from self._for_delete(top, None)
+            yield from self._for_delete(top, burst, None)
         elif top.deletes >= _DWARFS * max(1, largest[-1].deletes):
-            yield from self._for_delete(top, series)
+            yield from self._for_delete(top, burst, series)
             yield from self._for_series(series)
         else:
             yield from self._for_series(series)
             if top.deletes >= LARGE_DELETE_KEYS:
-                yield from self._for_delete(top, series)
+                yield from self._for_delete(top, burst, series)
 
-    def _largest_series(self, least: int, since: datetime | None) -> Burst | None:
-        long = (
-            burst
-            for burst in bursts_in(self._revisions())
-            if burst.deletes >= least and not burst.last.precedes(since)
-        )
-        return max(long, key=attrgetter("deletes"), default=None)
+    def _bursts(
+        self, top: HistoryEntry, since: datetime | None
+    ) -> tuple[Burst, Burst | None]:
+        """The burst that a delete belongs to, and the largest one that dwarfs it."""
+        reader = self._reader
+        own = series = None
+        least = _DWARFS * max(1, top.deletes)
+        entries = reader.history.revisions(reader.span.after, reader.until)
+        for burst in bursts_in(reader.with_progress("grouping deletes", entries)):
+            if own is None and burst.last.revision >= top.revision:
+                own = burst
+            if burst.deletes >= least and not burst.last.precedes(since):
+                series, least = burst, burst.deletes + 1
+        assert own is not None
+        return own, series
 
     def _for_series(self, series: Burst) -> Iterator[Line]:
         yield Line(
@@ -79,7 +86,9 @@ class Suggestions:
         )
         yield self._command(series.began, series.bounds)
 
-    def _for_delete(self, top: HistoryEntry, series: Burst | None) -> Iterator[Line]:
+    def _for_delete(
+        self, top: HistoryEntry, burst: Burst, series: Burst | None
+    ) -> Iterator[Line]:
         """Also suggest the deletes around it, unless they are that series."""
         subject = (
             f"largest delete ({counted_keys(top.deletes)})"
@@ -92,7 +101,6 @@ class Suggestions:
         narrow = self._command(top.began, bulk_of(self._reader.history, top))
         yield Line(f"{message}. To see what is gone, run")
         yield narrow
-        burst = burst_of(self._revisions(), top)
         wider = self._command(burst.began, burst.bounds)
         if wider != narrow and burst != series:
             others = (
@@ -103,10 +111,6 @@ class Suggestions:
             message = f"{others}. If they are part of the mistake, also run"
             yield Line(message, Tone.CAUTION)
             yield wider
-
-    def _revisions(self) -> Iterator[HistoryEntry]:
-        reader = self._reader
-        return reader.history.revisions(reader.span.after, reader.until)
 
     def _command(self, began: int, bounds: Bounds) -> Line:
         reader, good = self._reader, began - 1

@@ -10,6 +10,7 @@ from io import BytesIO
 from math import inf
 
 from attrs import define, field
+from zstandard import ZstdDecompressor
 
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
@@ -28,7 +29,13 @@ from e2d.archive.names import ClusterFolder
 from e2d.archive.refusals import LogBroken
 from e2d.archive.replay import OtherHistory, Replay
 from e2d.archive.sealing import WrappedKey
-from e2d.archive.segments import Header, Records, Segment, read_segments
+from e2d.archive.segments import (
+    Header,
+    Records,
+    Segment,
+    new_decompressor,
+    read_segments,
+)
 from e2d.interfaces import BlockingReader, ISnapshotStore, ObjectMissing, StoreError
 from e2d.interfaces.progress import ShowProgress, no_progress
 from e2d.snapshots.reading.backup_store import BackupStore, reaching
@@ -103,6 +110,7 @@ class LogReader:
     _progress: ShowProgress = no_progress
     _show_revision: Callable[[int], None] = field(init=False)
     _ahead: CallsAhead[LogName, bytes | None] | None = field(default=None, init=False)
+    _zstd: ZstdDecompressor = field(factory=new_decompressor, init=False)
     _weaknesses: set[Weakness] = field(factory=set, init=False)
     _last_key: tuple[tuple[WrappedKey, ...], bytes] = field(
         default=((), b""), init=False
@@ -218,8 +226,8 @@ class LogReader:
         return key
 
     def open(self, segment: Segment) -> Iterator[Records]:
-        """Decrypt and decode a segment. Blocks, and raises as `data_key` does."""
-        return segment.open(self.data_key(segment), None, _require_memory)
+        """Decode a segment, only one at a time. Blocks, and raises as `data_key`."""
+        return segment.open(self.data_key(segment), self._zstd, _require_memory)
 
     async def _read_at(
         self, folder: ClusterFolder, revision: int, take: Callable[[Segment], object]

@@ -61,9 +61,10 @@ async def answer[T](question: Callable[[], T]) -> T:
         try:
             return question()
         except Unread as unread:
-            table = unread.table
-            key = unread.key
-        table[key] = await table.read(key)
+            entries = unread.entries
+        for table, key in entries:
+            if key not in table:
+                table[key] = await table.read(key)
 
 
 async def with_retries[T](read: Callable[..., Awaitable[T]], *arguments: object) -> T:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator, Sequence
 from itertools import groupby
 from operator import itemgetter
 from typing import Any
@@ -69,11 +69,10 @@ class ObjectHistory(KeyHistory):
         self.whole = evolve(selection, namespaces=())
         self._database.execute(_SCHEMA)
 
-    def add(self, changes: Iterable[Change]) -> None:
+    def add(self, changes: Sequence[Change]) -> None:
         """
         Record changes, oldest first, with the metadata of their Kubernetes objects.
         """
-        changes = list(changes)
         super().add(changes)
         for revision, is_delete, row in changes:
             key, value, _lease = split_row(row)

@@ -212,7 +212,7 @@ class RemovalTests(GenerationCase):
             if done.exit_code == 0:
                 break
             listed = catalogue_of((name, 1) for name in self.content)
-            self.assertEqual(list(listed.traces()), [])
+            self.assertEqual(list(listed.traces), [])
             self.assertIn("partly removed", done.stderr)
             self.assert_restorable()
             self.prune("--yes")
