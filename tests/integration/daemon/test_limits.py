@@ -88,11 +88,12 @@ class LimitTests(DaemonTestCase):
         """A pipe in place of etcd's database or log is named, and e2d can stop."""
         node = self.serving(etcd)
         node.stop()
-        for path in (node.data / "e2d/etcd.log", node.data / "member/snap/db"):
+        for name in ("e2d/etcd.log", "member/snap/db"):
+            path = node.data / name
             path.unlink()
             os.mkfifo(path)
             node.start()
-            until("it is named", lambda: "not a regular file" in node.log())
+            until("it is named", lambda name=name: name in node.log())
             self.assertEqual(node.stop(), 0)
             path.unlink()
 
