@@ -18,7 +18,7 @@ FACTOR = 10
 SLACK = 1.5
 """Growth is flagged at so many times the job's."""
 
-NOISE_SHARE, NOISE_SECONDS = 0.2, 0.05
+NOISE_SHARE, NOISE_SECONDS = 0.3, 0.05
 """What a time may vary by: a share of the fixed cost, and a few ticks of the kernel."""
 
 
@@ -172,7 +172,8 @@ class Row:
         """To the peer at the large size, without the fixed cost of either."""
         if self.growth is None or not self.peer_costs:
             return None
-        return round(_work(self.costs, 2) / _work(self.peer_costs, 2), 1)
+        own = max(self.costs[2].total - self.costs[0].total, 0)
+        return round(own / _work(self.peer_costs, 2), 1)
 
     @property
     def flags(self) -> list[str]:

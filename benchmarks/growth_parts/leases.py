@@ -14,7 +14,7 @@ from undo import OPERATIONS
 
 from growth_parts import live
 from growth_parts.frame import Case, Options, Scene
-from growth_parts.live import DELETED, GET, LAST, PUT_BACK, RESTORE, STATUS
+from growth_parts.live import DELETED, DRILL, GET, LAST, PUT_BACK, STATUS
 from growth_parts.sites import Setup, Site, command, new_site
 from tests.harness.watching import get
 
@@ -66,8 +66,8 @@ def with_leases(size: int, options: Options) -> Iterator[Site]:
 
 
 CASES = [
-    command("snapshot verify --drill", LAST, RESTORE),
-    command("snapshot fetch --output=out/db --prefix=/kept/", "{kept:,} keys", STATUS),
+    command("snapshot verify --drill", LAST, DRILL),
+    command("snapshot fetch --output=out/db --prefix=/kept/", " {kept} keys", STATUS),
     command("keys diff --revision={old}", DELETED, GET),
     command("keys top", "/kept/", "etcdctl get --prefix /"),
     command(f"{PUT_BACK} --revision={{old}} --yes", "back {gone:,} ", GET),
@@ -78,7 +78,7 @@ CASES = [
         peer=partial(register, rounds=ROUNDS, leased=False),
         peer_name="without leases",
     ),
-    command("snapshot restore full --yes", "estored", RESTORE),
+    command("snapshot restore full --yes", "estored", DRILL),
 ]
 
 SCENES = [Scene("leases", "leases", 10, 2_000, with_leases, CASES)]

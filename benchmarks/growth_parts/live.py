@@ -9,6 +9,7 @@ from random import Random
 
 from growth_parts.frame import Case, Options, Scene
 from growth_parts.sites import Setup, Site, command, new_site, only
+from tests.harness.ports import free_ports
 
 GONE = b"/gone/"
 """Half of the keys are below it, and are deleted."""
@@ -27,12 +28,15 @@ def save_and_compact(site: Site) -> None:
     """
     Give the present state two revisions: only the backups have ``{old}``, and etcd has
     ``{recent}``. ``plain.db`` is a snapshot by etcdctl, also in ``plain.db.zst``.
+    ``{spare}`` and ``{peer}`` are for a second etcd.
     """
     site.settle()
     site.e2d("snapshot save --name=full")
     site.shell("etcdctl snapshot save plain.db; zstd -1 plain.db")
     site.facts["old"] = site.settle()
     site.facts["recent"] = recent = site.settle()
+    client, site.facts["peer"] = free_ports(2)
+    site.facts["spare"] = f"http://127.0.0.1:{client}"
     site.client.compact(recent, physical=True)
 
 
@@ -62,7 +66,13 @@ def with_keys(setup: Setup, size: int, options: Options) -> Iterator[Site]:
 GET = "etcdctl get --prefix / --rev={recent}"
 UNPACK = "zstd -d plain.db.zst -o out/db"
 RESTORE = f"{UNPACK}; etcdutl snapshot restore out/db --data-dir=out/d"
+START = (
+    "etcd --data-dir=out/d --listen-peer-urls=http://127.0.0.1:{peer}"
+    " --listen-client-urls={spare} --advertise-client-urls={spare} &"
+    " ETCDCTL_ENDPOINTS={spare} etcdctl get / --dial-timeout=5m; kill $!; wait"
+)
 STATUS = f"{UNPACK}; etcdutl snapshot status out/db"
+DRILL = f"{RESTORE}; {START}"
 PUT_BACK = "keys restore --prefix=/gone/"
 DELETED = "{gone:,} deleted, 0 changed"
 LAST = "revision:? +{last}"
@@ -88,8 +98,8 @@ ALL = [
     command("snapshot show full", "stored sha256", job=1),
     command("snapshot keep full --for=forever", "full", job=1),
     command("snapshot verify plain.db", "whole", STATUS),
-    command("snapshot verify --drill", LAST, RESTORE),
-    command("snapshot fetch --output=out/db --prefix=/kept/", "{kept:,} keys", RESTORE),
+    command("snapshot verify --drill", LAST, DRILL),
+    command("snapshot fetch --output=out/db --prefix=/kept/", " {kept} keys", RESTORE),
     command("snapshot fetch --output=out/db --exclude=/kept/ full", "out/db", RESTORE),
     command("snapshot copy full --to={target}", "copied snapshot", "cp -r store out"),
     command("snapshot restore --dry-run full", "will restore", STATUS),
@@ -130,7 +140,7 @@ ALL = [
     command(
         "snapshot save", "of revision", "etcdctl snapshot save out/db; zstd -1 out/db"
     ),
-    command("snapshot restore full --yes", "estored", RESTORE),
+    command("snapshot restore full --yes", "estored", DRILL),
 ]
 OF_AGENT = [
     *only(ALL, "status|top$|diff --revision=.old.$|prefix=/$"),

@@ -33,8 +33,8 @@ _QUIET = {"interval": "24h", "drill": {"enabled": False}, "retention": {"last": 
 """The node takes no snapshots, drills or prunes of its own accord."""
 
 
-_NAMES = re.compile(r"(?:^|; )(\w+(?: [a-z]+\b)*)")
-"""Finds the programs in a line of the shell, with their subcommands."""
+_NAMES = re.compile(r"(?:^|; )(?!kill|wait)(e2d \w+ \w+|\w+)")
+"""Finds the programs in a line of the shell, and e2d's commands."""
 
 
 @frozen(kw_only=True)
@@ -274,7 +274,7 @@ def command(
         lambda site, printed: printed.has(expected.format_map(site.facts)),
         job=job,
         peer=run_peer if peer else None,
-        peer_name="; ".join(_NAMES.findall(peer)),
+        peer_name=", ".join(_NAMES.findall(peer)),
         most=most,
         prepare=before,
     )

@@ -216,6 +216,7 @@ def copy_once(site: Site) -> None:
 LS, CP = "ls -lR store", "cp -r store out; sync -f out"
 CAT = "find store -name '*.json' -exec cat {{}} +"
 VERIFY = "e2d snapshot verify"
+VERIFY_NEW = f"{VERIFY} -c rekey.yaml"
 LAST = "revision:? +{last}"
 HISTORY = "keys history --prefix=/ --since=30d"
 
@@ -233,7 +234,7 @@ OF_LOG = [
     command("keys get /logged/1 --revision={last}", r"at \d+", VERIFY),
     command("keys get /logged/1 --time={time}", r"at \d+", VERIFY),
     command("keys diff --revision={base} --to={last}", r"[1-9][\d,]* added", VERIFY),
-    command("snapshot rekey --key=secret -c rekey.yaml", "changed 1 ", VERIFY),
+    command("snapshot rekey --key=secret -c rekey.yaml", "changed 1 ", VERIFY_NEW),
 ]
 OF_SNAPSHOTS = [
     command("snapshot list", "{version}", CAT),
