@@ -75,7 +75,7 @@ CASES = [
     command("keys history --kubernetes", UNDO, GET),
     command("keys history --kubernetes --json", "shop", GET),
     command("keys history --kubernetes -c down.yaml", UNDO, GET),
-    command("keys history --namespace=shop --values", "k8s", GET),
+    command("keys history --namespace=shop --values", UNDO, GET),
     command("keys diff --kubernetes --revision={recent}", DELETED, GET),
     command("keys diff --kubernetes --revision={old} --values", DELETED, GET),
     command(

@@ -213,6 +213,12 @@ def copy_once(site: Site) -> None:
     site.e2d("snapshot copy --to={target}")
 
 
+def keep_spare(site: Site) -> None:
+    """Stop the node, and copy its store to ``spare``, unless that is there."""
+    site.stop()
+    site.shell("test -d spare || cp -r store spare")
+
+
 LS, CP = "ls -lR store", "cp -r store out; sync -f out"
 CAT = "find store -name '*.json' -exec cat {{}} +"
 VERIFY = "e2d snapshot verify"
@@ -261,7 +267,12 @@ OF_SNAPSHOTS = [
         CP,
         prepare=Site.stop,
     ),
-    command("snapshot prune --yes -c rekey.yaml", "emoved", CP, prepare=Site.stop),
+    command(
+        "snapshot prune --yes -c rekey.yaml",
+        "removed [1-9]",
+        "rm -r spare",
+        prepare=keep_spare,
+    ),
 ]
 OF_GENERATIONS = [
     command("snapshot list", "{last}", CAT),
