@@ -8,7 +8,7 @@ has the history since its last compaction, and is fetched only to fill gaps.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Awaitable, Callable, Iterable, Iterator
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from datetime import datetime
 from itertools import takewhile
@@ -27,18 +27,11 @@ from e2d.archive.rows import Selection
 from e2d.archive.segments import Mark, Segment
 from e2d.etcd.compaction import oldest_revision
 from e2d.interfaces import EtcdRefused, ObjectMissing, StoreError
-from e2d.interfaces.progress import no_progress
 from e2d.model import Revision
 from e2d.model.changes import MAX_BACKLOG, between
 from e2d.snapshots.reading.backup_store import BackupStore
 from e2d.snapshots.reading.change_log import LogReader
-from e2d.undo.key_history import (
-    ALL_REVISIONS,
-    HistoryEntry,
-    KeyHistory,
-    Moment,
-    Revisions,
-)
+from e2d.undo.key_history import ALL_REVISIONS, KeyHistory, Moment, Revisions
 from e2d.undo.kubernetes.object_history import MAX_DELETES, ObjectHistory
 from e2d.undo.kubernetes.older_values import older_from_backups, older_from_cluster
 from e2d.undo.sources import Backups, ServingCluster
@@ -67,11 +60,6 @@ snapshots before etcd is asked.
 
 That spares etcd, which would have to read all changes after the missing revisions.
 """
-
-_MANY_WRITES = 100_000
-"""To go through so many writes of a history takes about a second."""
-
-_ENTRIES_PER_STEP = 1000
 
 
 @define(eq=False, kw_only=True)
@@ -196,22 +184,6 @@ class HistoryReader:
         """
         at = self.history.moment(self.span.last + 1)
         return at._replace(before=at.after)
-
-    def with_progress(
-        self, label: str, entries: Iterable[HistoryEntry]
-    ) -> Iterator[HistoryEntry]:
-        """Yield the entries from ``span`` up to ``until``, with a bar if many."""
-        total = self.history.count_writes(self.span.after, self.until)
-        source = self.cluster or self.backups
-        progress = source.progress if source and total > _MANY_WRITES else no_progress
-        done = 0
-        with progress(label, total) as show:
-            for number, entry in enumerate(entries):
-                done += entry.puts + entry.deletes
-                if number % _ENTRIES_PER_STEP == 0:
-                    show(done)
-                yield entry
-            show(total)
 
     def proves_unchanged(self, keys: Selection) -> bool:
         """

@@ -81,6 +81,11 @@ _WRITES = """
 SELECT total(puts + deletes) FROM changes WHERE revision > ? AND revision <= ?
 """
 
+_DELETING = """
+SELECT ifnull(min(revision) - 1, 0), ifnull(max(revision), 0) FROM changes
+WHERE revision > ? AND revision <= ? AND (deletes OR marked)
+"""
+
 _LAST_BY = """
 SELECT min(revision) FROM marks
 WHERE revision > (SELECT ifnull(max(revision), 0) FROM marks WHERE began <= ?)
@@ -325,6 +330,10 @@ class KeyHistory:
     def count_writes(self, after: int, until: int) -> int:
         """The number of puts and deletes in a range of revisions."""
         return int(self._database.execute(_WRITES, (after, until)).fetchone()[0])
+
+    def deleting(self, after: int, until: int) -> Revisions:
+        """Narrow a range of revisions to its first and last delete or mark of one."""
+        return Revisions(*self._database.execute(_DELETING, (after, until)).fetchone())
 
     def revisions(
         self, after: int, until: int = ALL_REVISIONS.last

@@ -16,7 +16,12 @@ from attrs import frozen
 from e2d.cli.backups.options import local_time
 from e2d.cli.key_access import word
 from e2d.cli.keys.json_stream import stream_json
-from e2d.cli.keys.suggestions import LARGE_DELETE_KEYS, DiffCommand, Suggestions
+from e2d.cli.keys.suggestions import (
+    LARGE_DELETE_KEYS,
+    DiffCommand,
+    Suggestions,
+    with_progress,
+)
 from e2d.cli.keys.undo_output import (
     SHOWN,
     Addition,
@@ -153,8 +158,10 @@ def select_changes(
     mark = None
     largest: list[tuple[int, int, HistoryEntry]] = []
     since = None if reader.clock_step else since
-    entries = reader.history.entries(reader.span.after, reader.until)
-    for entry in reader.with_progress("choosing changes", entries):
+    span = reader.span.after, reader.until
+    entries = reader.history.entries(*span)
+    writes = reader.history.count_writes(*span)
+    for entry in with_progress("choosing changes", entries, writes):
         if not entry.precedes(since):
             count += 1
             last.append(entry)

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from datetime import datetime
 
 from attrs import frozen
 
 from e2d.archive.rows import Selection
+from e2d.cli.backups.output import progress_bar
 from e2d.cli.keys.undo_output import counted_keys
 from e2d.cli.text import Line, Tone
 from e2d.undo.history_reading import HistoryReader
@@ -21,8 +22,27 @@ LARGE_DELETE_KEYS = 10
 _DWARFS = 10
 """A delete dwarfs another if it has so many times the keys."""
 
+_MANY_WRITES = 100_000
+"""To go through so many writes of a history takes about a second."""
+
+_ENTRIES_PER_STEP = 1000
+
 type DiffCommand = Callable[[Selection, int, int | None], str]
 """Returns the ``e2d keys diff`` command for keys, a revision and a generation."""
+
+
+def with_progress(
+    label: str, entries: Iterable[HistoryEntry], writes: int
+) -> Iterator[HistoryEntry]:
+    """Yield entries that have so many writes in all, with a bar if these are many."""
+    done = 0
+    with progress_bar(label, writes if writes > _MANY_WRITES else 0) as show:
+        for number, entry in enumerate(entries):
+            done += entry.puts + entry.deletes
+            if number % _ENTRIES_PER_STEP == 0:
+                show(done)
+            yield entry
+        show(writes)
 
 
 @frozen
@@ -70,8 +90,11 @@ class Suggestions:
         reader = self._reader
         own = series = None
         least = _DWARFS * max(1, top.deletes)
-        entries = reader.history.revisions(reader.span.after, reader.until)
-        for burst in bursts_in(reader.with_progress("grouping deletes", entries)):
+        history = reader.history
+        span = history.deleting(reader.span.after, reader.until)
+        writes = history.count_writes(*span)
+        entries = with_progress("grouping deletes", history.revisions(*span), writes)
+        for burst in bursts_in(entries):
             if own is None and burst.last.revision >= top.revision:
                 own = burst
             if burst.deletes >= least and not burst.last.precedes(since):
