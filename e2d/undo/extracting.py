@@ -16,7 +16,7 @@ from __future__ import annotations
 
 import sqlite3
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, ExitStack, closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from functools import partial
 from io import SEEK_END
 from typing import BinaryIO
@@ -36,6 +36,7 @@ from e2d.archive.rows import (
 )
 from e2d.cluster.etcd_keys import PREFIX, VOLATILE
 from e2d.cluster.maintenance.prefixes import escape_key
+from e2d.interfaces.progress import ShowProgress
 from e2d.model import Revision
 from e2d.snapshots.reading.choosing import Backup
 from e2d.snapshots.restoring.fetching import (
@@ -47,6 +48,7 @@ from e2d.snapshots.restoring.fetching import (
 from e2d.support.files import RunInPool, reader_of
 from e2d.undo.temporary_files import (
     UndoError,
+    adding,
     reporting,
     require_space_and,
     scratch_database,
@@ -63,16 +65,14 @@ CREATE TABLE chosen (position BLOB);
 CREATE TABLE leases (id BLOB PRIMARY KEY) WITHOUT ROWID;
 """
 
-_NEWEST = "SELECT key, max(position), lease FROM changes GROUP BY key"
+_NEWEST = "SELECT key, max(position), lease, count(*) FROM changes GROUP BY key"
 """
 The last change of each key. SQLite takes the lease from the row that has the maximum:
 https://sqlite.org/lang_select.html#bareagg
 """
 
-"""How much is read before the progress is shown and the free space checked again."""
 
 type Progress = Callable[[int], None]
-type ProgressBar = Callable[[str, int], AbstractContextManager[Progress]]
 
 
 @frozen
@@ -107,7 +107,7 @@ class Extractor:
     _run_in_pool: RunInPool
     _fetcher: SnapshotFetcher
     _chosen: ChosenKeys
-    _progress_bar: ProgressBar
+    _progress_bar: ShowProgress
     _require_room: Callable[[], None]
 
     async def fetch(self, backup: Backup, output: str) -> Extracted:
@@ -125,14 +125,14 @@ class Extractor:
                 grown = partial(require_space_and, show)
                 revision = await self._fetcher.write(backup, whole, grown)
                 whole.flush()
-            twice = 2 * whole.seek(0, SEEK_END)
-            with self._progress_bar("choosing keys", twice) as show, as_damage(backup):
-                read = reporting(reader_of(whole), show)
-                return await self._run_in_pool(
-                    lambda: extract(
-                        read, revision, self._chosen, file, self._require_room
-                    )
+            total = 3 * whole.seek(0, SEEK_END)
+            with self._progress_bar("choosing keys", total) as show, as_damage(backup):
+                read, chosen, room = reader_of(whole), self._chosen, self._require_room
+                extracted = await self._run_in_pool(
+                    lambda: extract(read, revision, chosen, file, room, adding(show))
                 )
+                show(total)  # free pages were not read
+                return extracted
 
 
 def extract(
@@ -141,20 +141,26 @@ def extract(
     chosen: ChosenKeys,
     file: BinaryIO,
     require_room: Callable[[], None],
+    advance: Progress = lambda _amount: None,
 ) -> Extracted:
     """
     Copy the chosen keys of a database into an empty file, as a snapshot. Blocks.
 
     :param revision: the revision of the database.
+    :param advance: called with each amount of work that is done. Reading, choosing and
+        writing each count as much as the database has bytes.
     :raises UndoError: see Note [Nothing matched]; or temporary files have no room.
     :raises BboltError: the database is damaged.
     """
+    counted = reporting(read, advance)
     with (
         _in_scratch(sqlite3.OperationalError),
         closing(scratch_database(_SCHEMA)) as index,
     ):
-        keys, excluded = _choose(open_database(read, whole=True), chosen, index)
-        old = open_database(read, whole=True)  # its limit of pages is for one walk
+        keys, excluded = _choose(
+            open_database(counted, whole=True), chosen, index, advance
+        )
+        old = open_database(counted, whole=True)  # its limit of pages is for one walk
         new = create_like(old, file, lambda _size: require_room())
         new.replace(b"key").add(_chosen_rows(old, index, revision))
         has_lease = "SELECT 1 FROM leases WHERE id = ?"
@@ -172,10 +178,10 @@ def extract(
 
 
 def _choose(
-    database: Database, chosen: ChosenKeys, index: sqlite3.Connection
+    database: Database, chosen: ChosenKeys, index: sqlite3.Connection, advance: Progress
 ) -> tuple[int, int]:
     """Fill the tables of the index; return the numbers of chosen and excluded keys."""
-    index.executemany(
+    added = index.executemany(
         "INSERT INTO changes VALUES (?, ?, ?)",
         (
             (key, position, lease_in(row))
@@ -186,7 +192,9 @@ def _choose(
     )
     unused_prefixes, unused_exclusions = set(chosen.prefixes), set(chosen.excluded)
     keys = excluded = 0
-    for key, position, lease in index.execute(_NEWEST):
+    share = database.meta.page_count * database.meta.page_size // max(1, added.rowcount)
+    for key, position, lease, changes in index.execute(_NEWEST):
+        advance(changes * share)
         if is_tombstone(position):
             continue
         is_wanted = not key.startswith(_OWN)
@@ -194,7 +202,8 @@ def _choose(
             unused_exclusions -= set(filter(key.startswith, unused_exclusions))
             excluded += is_wanted
         elif is_wanted:
-            unused_prefixes -= set(filter(key.startswith, unused_prefixes))
+            if unused_prefixes:
+                unused_prefixes -= set(filter(key.startswith, unused_prefixes))
             keys += 1
             index.execute("INSERT INTO chosen VALUES (?)", (position,))
             if lease:

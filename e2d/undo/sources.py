@@ -36,6 +36,7 @@ from e2d.support.files import reader_of
 from e2d.undo.kubernetes.keys import Kubernetes
 from e2d.undo.temporary_files import (
     UndoError,
+    adding,
     reporting,
     require_space_and,
     scratch_file,
@@ -282,7 +283,7 @@ class Backups:
             size = file.seek(0, SEEK_END)
             try:
                 with self.progress("reading the backup's keys", size) as show:
-                    read = reporting(reader_of(file), show)
+                    read = reporting(reader_of(file), adding(show))
                     compacted = await self._walk(read, selection, take)
                     show(size)  # its free pages are not read
             except BboltError as error:

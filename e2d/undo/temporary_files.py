@@ -24,6 +24,7 @@ _UNCHECKED_BYTES = 1024 * 1024
 """How much a command may store between two checks of the free space and memory."""
 
 _REPORT_BYTES = 4 * 1024 * 1024
+"""How much is done before the progress is shown and the free space checked again."""
 
 _ROW_BYTES = 200
 """Roughly what a stored key takes beside its name and value."""
@@ -87,16 +88,25 @@ class Growth:
             self._unchecked_bytes = 0
 
 
-def reporting(read: Read, show: Callable[[int], None]) -> Read:
-    """Wrap a reader, so that it shows the bytes read so far, and checks the space."""
+def adding(show: Callable[[int], None]) -> Callable[[int], None]:
+    """Make a function that adds up work, shows the sum, and checks the free space."""
     done = reported = 0
 
-    def reporting_read(offset: int, size: int) -> bytes:
+    def add(amount: int) -> None:
         nonlocal done, reported
-        done += size
+        done += amount
         if done - reported >= _REPORT_BYTES:
             reported = done
             require_space_and(show, done)
+
+    return add
+
+
+def reporting(read: Read, advance: Callable[[int], None]) -> Read:
+    """Wrap a reader, so that it passes the size of each read to ``advance``."""
+
+    def reporting_read(offset: int, size: int) -> bytes:
+        advance(size)
         return read(offset, size)
 
     return reporting_read

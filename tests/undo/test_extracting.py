@@ -66,6 +66,24 @@ def with_other_buckets(path: Path) -> bytes:
 class HistoryTests(SynchronousTestCase):
     """The file is compared with a model of etcd."""
 
+    def test_progress(self) -> None:
+        """Choosing among the keys counts, although it does not read the database."""
+        path, model, amounts, read_bytes = Path(self.mktemp()), Model(), [], []
+        for number in range(100):
+            model.put(b"/%d" % (number % 30), bytes(1000))
+        model.save(str(path))
+        whole = path.read_bytes()
+
+        def read(offset: int, size: int) -> bytes:
+            read_bytes.append(size)
+            return whole[offset : offset + size]
+
+        chosen = extracting.ChosenKeys((b"/",), ())
+        with path.open("w+b") as file:
+            extracting.extract(read, model.revision, chosen, file, bool, amounts.append)
+        choosing = sum(amounts) - sum(read_bytes)
+        self.assertAlmostEqual(choosing / len(whole), 1, places=2)
+
     def check(self, seed: int, code=extracting) -> None:
         """Extract from one history, with one of two ways to choose."""
         chance, path = Random(seed), Path(self.mktemp())
