@@ -1,16 +1,6 @@
 """
 Reads all keys of a prefix from one member, without stalling its other clients.
 
-Note [Small ranges]
--------------------
-Whatever the limit, etcd counts all keys of the range that is asked for, under a lock of
-its index that each write needs (``treeIndex.visit`` in ``mvcc/index.go``). Pages that
-all end where the prefix ends would take quadratic time. So each request ends at a key
-that is guessed to be a few thousand keys ahead. For this, keys are read as numbers. A
-range with too many keys is narrowed by the distance between the keys that it returned.
-After a range with few keys, the next one is wider. A wrong guess costs time and loses
-no key. The first request counts the whole prefix, since no key is known yet.
-
 Note [Small pages]
 ------------------
 A request can limit the number of keys, but not their bytes, and etcd loads the values
@@ -39,6 +29,7 @@ from e2d.cluster.maintenance.prefixes import PrefixCounter, Top
 from e2d.etcd.page_limit import PageLimit
 from e2d.interfaces import EtcdError, EtcdRefused, EtcdUnavailable, IEtcdClient, Page
 from e2d.model import Revision
+from e2d.rpc.windows import RANGE_KEYS, Window
 
 PAGE_KEYS = 32
 """
@@ -51,13 +42,6 @@ daemon accepts responses of up to 64 MiB.
 PAGE_BYTES = 4 * 1024 * 1024
 """The bytes to aim for in one range request, once values are known to be large."""
 
-RANGE_KEYS = 4000
-"""
-The number of keys above which a scan narrows the range that it requests.
-
-etcd counts this many in under a millisecond.
-"""
-
 RETRY_SECONDS = 2.0
 RETRIES = 30
 """
@@ -68,12 +52,6 @@ A member does not answer while it is defragmented or restarted.
 
 NEW_REVISIONS_FRACTION = 0.1
 """A key counts as new if it was created in this latest fraction of all revisions."""
-
-_KEY_NUMBER_BYTES = 512
-"""
-How many leading bytes of a key are read as an integer, to estimate distances between
-keys during a scan.
-"""
 
 _TO_THE_END = b"\0"
 """The ``range_end`` with which etcd reads up to the last key."""
@@ -90,51 +68,30 @@ class _Ranges:
     def __init__(self, prefix: bytes) -> None:
         stem = prefix.rstrip(b"\xff")
         self._last = stem[:-1] + bytes([stem[-1] + 1]) if stem else _TO_THE_END
-        self._limit = _key_as_number(self._last) if stem else 256**_KEY_NUMBER_BYTES
         self.start: bytes | None = prefix or b"\0"
         self.end = self._last
-        self._width = self._limit
+        self._window = Window()
         self._keys = 0
-        self._empty = 0
 
     def advance(self, page: Page) -> None:
         """Choose the next key range, given etcd's answer for the current one."""
         self._keys += len(page.items)
-        if page.next_key is None:
-            self._next_range()
-            return
-        self.start = page.next_key
-        if page.count > RANGE_KEYS:
-            spread = _key_as_number(page.items[-1].key) - _key_as_number(
-                page.items[0].key
-            )
-            self._begin(page.next_key, max(1, min(8 * spread, self._width // 2)))
-
-    def _next_range(self) -> None:
-        if self.end == self._last:
+        if page.next_key is not None:
+            self.start = page.next_key
+            if page.count > RANGE_KEYS:
+                self._window.narrow(page.items[0].key, page.items[-1].key)
+                self._begin(page.next_key)
+        elif self.end == self._last:
             self.start = None
-            return
-        # Widen ever faster through a gap, which may be thousands of bits wide.
-        self._empty = 0 if self._keys else self._empty + 1
-        bits = 2 + self._empty // 16 if self._keys < RANGE_KEYS // 4 else 0
-        self._begin(self.end, self._width << bits)
+        else:
+            self._window.passed(self._keys)
+            self._begin(self.end)
 
-    def _begin(self, start: bytes, width: int) -> None:
+    def _begin(self, start: bytes) -> None:
         self.start = start
-        self._width = width
         self._keys = 0
-        end = _key_as_number(start) + width
-        self.end = (
-            end.to_bytes(_KEY_NUMBER_BYTES, "big").rstrip(b"\0")
-            if end < self._limit
-            else self._last
-        )
-
-
-def _key_as_number(key: bytes) -> int:
-    return int.from_bytes(
-        key[:_KEY_NUMBER_BYTES].ljust(_KEY_NUMBER_BYTES, b"\0"), "big"
-    )
+        end = self._window.end_after(start) or self._last
+        self.end = end if self._last == _TO_THE_END else min(end, self._last)
 
 
 class KeyScan:
