@@ -102,6 +102,15 @@ class Selectable(InScope[Mode], Generic[Row, Mode]):  # noqa: UP046 - see Mode
         return found[0]
 
     @operation
+    async def exists(self) -> bool:
+        """Whether the table or query selects any row."""
+        limit = 0 if self._clauses.limit == 0 else 1
+        clauses = self._clauses._replace(order=(), limit=limit)
+        return await with_rows(
+            self._scope, self._state, lambda rows: Selection(rows, clauses).exists()
+        )
+
+    @operation
     async def count(self) -> int:
         """Count the rows that the table or query selects."""
         clauses = self._clauses._replace(order=())
@@ -151,12 +160,12 @@ class Selectable(InScope[Mode], Generic[Row, Mode]):  # noqa: UP046 - see Mode
 
     def __bool__(self) -> NoReturn:
         raise UsageError(
-            "a table or a query has no truth value: use first() or count()"
+            "a table or a query has no truth value: use exists() or count()"
         )
 
     def __contains__(self, _item: object) -> NoReturn:
         raise UsageError(
-            '"in" does not work on a table or a query: use get() or first()'
+            '"in" does not work on a table or a query: use get() or exists()'
         )
 
     def __iter__(self) -> Iterator[Row]:

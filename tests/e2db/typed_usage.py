@@ -22,6 +22,7 @@ def blocking(db: e2db.Database) -> None:
     """Operations return their results."""
     users = assert_type(db.table(User), e2db.Table[User])
     assert_type(users.get(1), User | None)
+    assert_type(users.exists(), bool)
     assert_type(users.where(users.id == 1).order_by(users.id.desc()).all(), list[User])
     assert_type(db.transact(lambda tx: tx.table(User).insert(User(1))), User)
     assert_type(users.watch().next(), e2db.Change[User] | None)

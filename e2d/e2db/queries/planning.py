@@ -67,7 +67,7 @@ class Plan:
 
     :param indexes: the fields whose indexes are used, the primary key included.
     :param filters: whether rows are read that may not match.
-    :param sorts: whether all matching rows are read, and sorted by the program.
+    :param sorts: whether the program may have to read all matching rows, and sort them.
     """
 
     table: str
@@ -107,6 +107,19 @@ def choose_access(layout: Layout, condition: All, order: Sequence[Order]) -> Acc
     ):
         return everything(order[0].field)
     return everything(primary)
+
+
+def access_in_order(
+    layout: Layout, condition: All, order: Sequence[Order]
+) -> Access | None:
+    """Choose index ranges that have a query's rows in its order, among other rows."""
+    bounds = [
+        part
+        for part in condition.parts
+        if isinstance(part, InRanges) and part.field == order[0].field
+    ]
+    access = choose_access(layout, All(bounds), order)._replace(exact=False)
+    return access if access.has_order(order, layout.model.primary) else None
 
 
 def explain(layout: Layout, condition: All, order: Sequence[Order]) -> Plan:

@@ -1,24 +1,42 @@
-"""Reads the rows of a query in batches, at one revision and in bounded memory."""
+"""
+Reads the rows of a query in batches, at one revision and in bounded memory.
+
+Note [Two indexes]
+------------------
+If one index has the matches and another their order, it depends on the data which is
+better for a limit. The first page of the matches tells their number, and a position
+that the wanted rows can't be beyond. If the matches are many, and the index of the
+order has not far more keys up to there, it is read and filtered, for a fraction of what
+the sort would cost. Rows that are still missing then come from the sort. The positions
+in cursors, and the conflicts of a transaction, are always those of the sort.
+
+Even counting a large index can cost more than the sort. So a connection remembers such
+a count, and sorts matches that are far fewer. The number fades, since tables change.
+"""
 
 from __future__ import annotations
 
 import hashlib
+import re
 from base64 import b64decode, urlsafe_b64encode
-from collections.abc import AsyncIterator, Sequence
+from bisect import bisect_right
+from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import suppress
 from itertools import batched
 from typing import NamedTuple
 
 from attrs import define, field
 
-from e2d.e2db.errors import UsageError
-from e2d.e2db.kv.ranges import END, contains, intersection, request_for
+from e2d.e2db.errors import CorruptData, UsageError
+from e2d.e2db.kv.ranges import END, Ranges, contains, intersection, request_for, union
 from e2d.e2db.kv.scan import FIRST_PAGE_KEYS, DescendingScan, Scan
 from e2d.e2db.kv.stm import Entry
+from e2d.e2db.models.ordering import TERMINATOR
 from e2d.e2db.models.values import Value
 from e2d.e2db.queries.conditions import All, Order
-from e2d.e2db.queries.planning import Rank, choose_access
+from e2d.e2db.queries.planning import Access, Rank, access_in_order, choose_access
 from e2d.e2db.tables.rows import Rows
+from e2d.rpc.windows import Window
 
 type Batch = Sequence[tuple[Entry, Value]]
 """A batch of query results, as pairs of an etcd entry and the row found by it."""
@@ -31,6 +49,30 @@ limit, they still fit into a reply.
 
 _SORT_OVERHEAD_BYTES = 300
 """The memory that a row takes while it waits to be sorted, beyond its own bytes."""
+
+_FEW_MATCHES = 1000
+"""Sorting this many rows costs no more than the requests that try another index."""
+
+_COUNTED_KEYS_PER_ROW = 32
+"""Etcd counts more keys than this in the time that e2db needs to sort one row."""
+
+_COUNTS_UP, _COUNTS_DOWN = 2, 8
+"""About how often each key of a range is counted before the range's first page."""
+
+_TRIED_FRACTION = 4
+"""The index of the order gets one part in this many of the cost of a sort."""
+
+_BYTES_PER_ROW = 256
+"""In that cost, each this many bytes of a row count as another row."""
+
+_CURSOR = re.compile(r"([^.]*)(?:\.(\d{1,4})\.(\d{1,9}))?")
+"""
+A position, perhaps with the bits of a `Window` and the number of matches. These two
+save the next page from counting, and can't change its rows.
+"""
+
+_MAX_HINTED_PAGES = 256
+"""The most pages of matches that a cursor is believed, since it may be forged."""
 
 _CURSOR_CHECK_BYTES = 6
 """The length of the hash that ties a cursor to its query."""
@@ -102,18 +144,22 @@ class Selection:
             clauses.order, rows.layout.model.primary
         )
         self._wanted = None if clauses.limit is None else clauses.offset + clauses.limit
+        self._descending = bool(clauses.order) and clauses.order[0].descending
+        self._window = Window()
+        self._matches = 0
+        self._scanned: Callable[[], Ranges] = lambda: self._access.ranges
 
     async def batches(self, cursor: str | None = None) -> AsyncIterator[Batch]:
         """
         Yield the query's rows in batches, starting after the cursor if one is given.
         """
-        after = None if cursor is None else self._position_in(cursor)
+        after = None if cursor is None else self._resume(cursor)
         skip = self._clauses.offset
         left = self._wanted
         if left == 0:
             return
         async for found in (
-            self._sorted(after) if self._sorts else self._in_key_order(after)
+            self._in_other_order(after) if self._sorts else self._in_key_order(after)
         ):
             batch = found[:left]
             if self._rows.explicit:
@@ -133,19 +179,22 @@ class Selection:
             return await self._look_up()
         return [row async for batch in self.batches() for _, row in batch]
 
+    async def exists(self) -> bool:
+        """Whether the query has a row. If it has, no new row can change the answer."""
+        found = bool(await self.all())
+        if found and self._rows.explicit:
+            self._rows.stm.scans.remove(self._scanned)
+        return found
+
     async def count(self) -> int:
         """
         Count the query's rows. Etcd does the counting if ranges of one index hold
         exactly these rows.
         """
         access = self._access
-        stm = self._rows.stm
         if self._rows.explicit or not access.exact or len(access.fields) > 1:
             return sum([len(batch) async for batch in self.batches()])
-        total = 0
-        for ranges in batched(access.ranges, stm.client.settings.max_txn_ops):
-            requests = [request_for(keys, count_only=True) for keys in ranges]
-            total += sum(result.count for result in await stm.read(requests))
+        total = await self._count_keys(access.ranges)
         if total == 0:
             await self._rows.check_generation()
         return len(range(total)[self._clauses.offset : self._wanted])
@@ -160,7 +209,17 @@ class Selection:
         cipher = self._layout.cipher
         check = self._cursor_check()
         packed = check + position if cipher is None else cipher.encrypt(position, check)
-        return urlsafe_b64encode(packed).decode().rstrip("=")
+        hints = f".{self._window.bits}.{self._matches}"
+        text = urlsafe_b64encode(packed).decode().rstrip("=")
+        return text + hints if self._window.is_narrowed or self._matches else text
+
+    async def _count_keys(self, ranges: Ranges) -> int:
+        stm = self._rows.stm
+        total = 0
+        for part in batched(ranges, stm.client.settings.max_txn_ops):
+            requests = [request_for(keys, count_only=True) for keys in part]
+            total += sum(result.count for result in await stm.read(requests))
+        return total
 
     def _is_lookup(self) -> bool:
         """
@@ -190,10 +249,17 @@ class Selection:
         found = self._filter([(entry, self._layout.decode(entry)) for entry in entries])
         return [row for _, row in found[self._clauses.offset : self._wanted]]
 
-    def _position_in(self, cursor: str) -> bytes:
+    def _resume(self, cursor: str) -> bytes:
+        """Take over a cursor's hints, and return its position."""
         cipher = self._layout.cipher
         check = self._cursor_check()
         with suppress(ValueError, TypeError):
+            if parts := _CURSOR.fullmatch(cursor):
+                cursor = parts[1]
+                if parts[2]:
+                    self._window = Window(int(parts[2]))
+                    most = _MAX_HINTED_PAGES * (self._wanted or 0)
+                    self._matches = min(int(parts[3]), most)
             packed = b64decode(cursor + "=" * (-len(cursor) % 4), b"-_", validate=True)
             if cipher is not None:
                 return cipher.decrypt(packed, check)
@@ -210,21 +276,114 @@ class Selection:
         described = ascii((self._layout.schema.generation, fields, order, self._sorts))
         return hashlib.sha256(described.encode()).digest()[:_CURSOR_CHECK_BYTES]
 
-    def _in_key_order(self, after: bytes | None) -> AsyncIterator[Batch]:
-        order = self._clauses.order
-        ranges = self._access.ranges
-        descending = bool(order) and order[0].descending
-        if after is not None:
-            key = self._layout.keys.prefix + after
-            ranges = intersection(
-                ranges, [(b"", key) if descending else (key + b"\0", END)]
-            )
-        kind = DescendingScan if descending else Scan
-        return self._matching(
-            kind(self._rows.stm, ranges, self._wanted or FIRST_PAGE_KEYS, self._writes)
-        )
+    def _between(
+        self, ranges: Ranges, after: bytes | None, last: bytes | None
+    ) -> Ranges:
+        """The keys that follow one key in the query's direction, up to another."""
+        if self._descending:
+            return intersection(ranges, union([(last or b"", after or END)]))
+        start = after + b"\0" if after else b""
+        return intersection(ranges, union([(start, last + b"\0" if last else END)]))
 
-    async def _sorted(self, after: bytes | None) -> AsyncIterator[Batch]:
+    def _scan(self, ranges: Ranges) -> Scan:
+        """Begin to read index ranges that have the query's order."""
+        kind = DescendingScan if self._descending else Scan
+        first_page = self._wanted or FIRST_PAGE_KEYS
+        return kind(self._rows.stm, ranges, first_page, self._writes, self._window)
+
+    def _scan_matches(self) -> Scan:
+        return Scan(self._rows.stm, self._access.ranges, writes=self._writes)
+
+    async def _in_key_order(self, after: bytes | None) -> AsyncIterator[Batch]:
+        ranges = self._access.ranges
+        if after is not None:
+            ranges = self._between(ranges, self._layout.keys.prefix + after, None)
+        scan = self._scan(ranges)
+        if self._access.exact and self._wanted:
+            scan.max_page = self._wanted
+        self._scanned = scan.scanned
+        self._rows.stm.scans.append(self._scanned)
+        async for batch in self._read(scan):
+            yield self._filter(batch)
+
+    async def _in_other_order(self, after: bytes | None) -> AsyncIterator[Batch]:
+        """Yield rows in another order than their index's; see Note [Two indexes]."""
+        self._rows.stm.scans.append(self._scanned)
+        matches = self._scan_matches()
+        if (ranges := await self._ranges_to_try(matches, after)) is not None:
+            scan = self._scan(ranges)
+            left = self._matches // _TRIED_FRACTION
+            scan.max_page = left // _TRIED_FRACTION
+            holds = self._clauses.condition.matches
+            with suppress(CorruptData):  # perhaps of a row that does not match
+                async for batch in self._read(scan):
+                    found = [pair for pair in batch if holds(pair[1])]
+                    yield found
+                    after = self._sort_position(*found[-1]) if found else after
+                    size = sum(len(entry.value) for entry, _ in batch)
+                    left -= len(batch) + size // _BYTES_PER_ROW
+                    if left <= 0:
+                        break
+                else:
+                    return
+        self._window = Window()
+        self._matches = 0
+        async for batch in self._sorted(matches, after):
+            yield batch
+
+    async def _ranges_to_try(self, matches: Scan, after: bytes | None) -> Ranges | None:
+        """Find what to read of the index of the order; None if a sort is better."""
+        condition, order, _, _ = self._clauses
+        wanted = self._wanted
+        if not wanted or not (index := access_in_order(self._layout, condition, order)):
+            return None
+        start = self._key_at(index, after)
+        if self._matches:
+            return self._between(index.ranges, start, None)
+        sample = await matches.look_ahead()
+        if matches.counted <= max(_FEW_MATCHES, _TRIED_FRACTION * wanted):
+            return None
+        state = self._rows.state
+        affordable = _COUNTED_KEYS_PER_ROW * matches.counted
+        if state.counted_in_vain > affordable:
+            state.counted_in_vain -= matches.counted
+            return None
+        last = self._key_at(index, await self._bound(sample, wanted, after))
+        ranges = self._between(index.ranges, start, last)
+        keys = await self._count_keys(ranges)
+        # Whoever follows a cursor wants more pages, which then need no counting.
+        times = _COUNTS_DOWN if self._descending and after is None else _COUNTS_UP
+        if times * keys > affordable:
+            state.counted_in_vain = keys
+            return None
+        self._matches = matches.counted
+        return ranges
+
+    async def _bound(
+        self, sample: Sequence[Entry], wanted: int, after: bytes | None
+    ) -> bytes | None:
+        """A position up to which some entries have enough rows, if they have."""
+        positions = sorted(
+            [
+                self._sort_position(*pair)
+                async for batch in self._rows_of(sample)
+                for pair in self._filter(batch)
+            ]
+        )
+        place = bisect_right(positions, after or b"") + wanted - 1
+        return positions[place] if place < len(positions) else None
+
+    def _key_at(self, access: Access, position: bytes | None) -> bytes | None:
+        """The key that a position of the sort has in the index of the order."""
+        if position is None:
+            return None
+        (indexed,) = access.fields
+        if self._descending:
+            position = position.translate(_INVERTED)
+        parts = position.split(TERMINATOR)[: 1 if indexed.primary else 2]
+        return self._layout.prefixes[indexed] + TERMINATOR.join(parts) + TERMINATOR
+
+    async def _sorted(self, scan: Scan, after: bytes | None) -> AsyncIterator[Batch]:
         """
         Yield the query's rows, sorted in memory.
 
@@ -233,10 +392,8 @@ class Selection:
         stm = self._rows.stm
         while True:
             buffer = _SortBuffer(self._wanted, stm.client.settings.max_sort_bytes)
-            async for batch in self._matching(
-                Scan(stm, self._access.ranges, writes=self._writes)
-            ):
-                for entry, row in batch:
+            async for batch in self._read(scan):
+                for entry, row in self._filter(batch):
                     position = self._sort_position(entry, row)
                     if after is None or position > after:
                         buffer.add(position, entry)
@@ -246,6 +403,7 @@ class Selection:
             del entries
             if (after := buffer.cut) is None:
                 return
+            scan = self._scan_matches()
 
     def _sort_position(self, entry: Entry, row: Value) -> bytes:
         order = self._clauses.order
@@ -259,20 +417,23 @@ class Selection:
             for part, descending in parts
         )
 
-    async def _matching(self, scan: Scan) -> AsyncIterator[Batch]:
-        self._rows.stm.scans.append(scan.scanned)
+    async def _read(self, scan: Scan) -> AsyncIterator[Batch]:
         is_empty = True
-        step = min(_LARGE_ROWS_IN_CALL, self._rows.stm.client.settings.max_txn_ops)
         while not scan.done:
             page = await scan.next_page()
             is_empty = is_empty and not page
-            if all(entry.value for entry in page):
-                yield self._filter(self._decode(page))
-                continue
-            for part in batched(page, step):
-                yield self._filter(self._decode(await self._with_rows(part)))
+            async for batch in self._rows_of(page):
+                yield batch
         if is_empty:
             await self._rows.check_generation()
+
+    async def _rows_of(self, page: Sequence[Entry]) -> AsyncIterator[Batch]:
+        if all(entry.value for entry in page):
+            yield self._decode(page)
+            return
+        step = min(_LARGE_ROWS_IN_CALL, self._rows.stm.client.settings.max_txn_ops)
+        for part in batched(page, step):
+            yield self._decode(await self._with_rows(part))
 
     async def _with_rows(self, entries: Sequence[Entry]) -> list[Entry]:
         """

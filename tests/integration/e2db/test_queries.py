@@ -12,6 +12,8 @@ from typing import Annotated
 
 from e2d import e2db
 from e2d.e2db.connections import open_database
+from e2d.e2db.kv import scan
+from e2d.e2db.queries import selection
 from e2d.rpc import methods
 from tests.harness.e2db.databases import PATIENCE, DatabaseTestCase, User
 from tests.harness.etcd.lines import on_each_line
@@ -188,6 +190,15 @@ class RandomQueryTests(DatabaseTestCase):
         self.assertEqual(
             (len(found), len(found[skip:][:most])), (query.count(), part.count()), about
         )
+        self.assertEqual(bool(found[skip:][:most]), part.exists(), about)
+
+    def shrink_limits(self) -> None:
+        """Make a small table need windows, splits, and the index of the order."""
+        self.patch(scan, "RANGE_KEYS", 4)
+        self.patch(scan, "_PAGES_IN_WINDOW", 0)
+        self.patch(scan, "_MAX_SORTED_KEYS", 4)
+        self.patch(selection, "_FEW_MATCHES", 0)
+        self.patch(selection, "_TRIED_FRACTION", 1)
 
     def test_stored_rows(self, line) -> None:
         """Conditions, orders, limits, counts and pages are right."""
@@ -195,13 +206,26 @@ class RandomQueryTests(DatabaseTestCase):
         for seed in range(SEEDS):
             self.check(seed, table, rows.values())
 
+    @long
+    def test_as_if_large(self, line) -> None:
+        """They are also right when read in the ways that suit large tables."""
+        self.shrink_limits()
+        table, rows = self.fill(line)
+        for seed in range(SEEDS // 30):
+            self.check(seed, table, rows.values())
+        self.check_own_writes(rows, range(SEEDS // 30))
+
     def test_own_writes(self, line) -> None:
         """In a transaction they include what it has written."""
         _, rows = self.fill(line)
+        self.check_own_writes(rows, range(SEEDS, SEEDS * 3 // 2))
+
+    def check_own_writes(self, rows, seeds) -> None:
+        """Ask queries between the writes of a transaction."""
         random = Random(1)
         with contextlib.suppress(InterruptedError), self.db.transaction() as tx:
             table = tx.table(Item)
-            for seed in range(SEEDS, SEEDS * 3 // 2):
+            for seed in seeds:
                 saved, deleted = random.sample(DOMAINS["id"][::2], 2)
                 rows[saved] = table.save(random_item(random, saved))
                 self.assertEqual(
@@ -387,7 +411,7 @@ class QueryTests(DatabaseTestCase):
             'users["count"]': lambda: offices.where(offices.count == 2),
             "User.age must be int, not str": lambda: users.age > "5",
             "only by == and !=": lambda: users.age > None,
-            "first() or count()": lambda: bool(users.where(users.age == 1)),
+            "exists() or count()": lambda: bool(users.where(users.age == 1)),
             "get()": lambda: 1 in users,
             "lambda n: n + 1": lambda: users.age + 1,
             "where(...).delete()": lambda: users.delete(users.age > 1),

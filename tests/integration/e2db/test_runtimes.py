@@ -117,6 +117,10 @@ class EventLoopTests(ConcurrentTestCase):
                 await tx.table(User).update(ann, age=1)
             await db.transact(lambda tx: tx.table(User).update(ann, role="admin"))
             self.assertEqual([User(1, "ann", "admin", 1)], await collect(users))
+            self.assertIs(True, await users.where(users.age == 1).exists())
+            self.assertIs(
+                False, await db.transact(lambda tx: tx.table(User).offset(1).exists())
+            )
             with self.assertRaises(e2db.UniqueViolation):
                 await users.insert(User(0, "ann"))
         self.assertEqual([], self.blocking.table(User).all())

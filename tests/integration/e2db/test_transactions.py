@@ -35,6 +35,41 @@ class WithAnn(DatabaseTestCase):
         self.ann = self.users.insert(User(0, "ann", age=41))
 
 
+class ExistsTests(WithAnn):
+    """A commit depends on the answer of ``exists``."""
+
+    def commit_after(self, age: int, change) -> bool:
+        """Ask for users of an age, let another writer in, and commit."""
+        with self.db.transaction() as tx:
+            users = tx.table(User)
+            answer = users.where(users.age == age).exists()
+            change()
+            tx.counter("a").add()
+        return answer
+
+    def test_no(self) -> None:
+        """Only a row that matches makes it a conflict."""
+        insert = self.users.insert
+        self.assertFalse(self.commit_after(7, lambda: insert(User(0, "bob", age=8))))
+        with self.assertRaises(e2db.Conflict):
+            self.commit_after(7, lambda: insert(User(0, "cy", age=7)))
+
+    def test_yes(self) -> None:
+        """Another match changes nothing, but the loss of the row does."""
+        bob = User(0, "bob", age=41)
+        self.assertTrue(self.commit_after(41, lambda: self.users.insert(bob)))
+        with self.assertRaises(e2db.Conflict):
+            self.commit_after(41, self.users.clear)
+
+    def test_other_query_still_counts(self) -> None:
+        """A count of the same rows conflicts with another match as before."""
+        with self.assertRaises(e2db.Conflict), self.db.transaction() as tx:
+            users = tx.table(User)
+            self.assertEqual((1, True), (users.count(), users.exists()))
+            self.users.insert(User(0, "bob"))
+            tx.counter("a").add()
+
+
 class WriteTests(WithAnn):
     """Single operations."""
 
