@@ -26,7 +26,7 @@ from attrs import evolve
 
 sys.path.append(str(Path(__file__).parent.parent))
 
-from growth_parts import floods, kubernetes, leases, live, stored
+from growth_parts import floods, kubernetes, leases, live, queries, stored
 from growth_parts.frame import FACTOR, HEADING, Options, Row, Scene, measure
 
 SCENES: list[Scene[Any]] = [
@@ -35,6 +35,7 @@ SCENES: list[Scene[Any]] = [
     *kubernetes.SCENES,
     *stored.SCENES,
     *floods.SCENES,
+    *queries.SCENES,
 ]
 
 
