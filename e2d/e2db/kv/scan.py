@@ -38,8 +38,8 @@ _MAX_PAGE_KEYS = 10_000
 _PAGE_GROWTH_FACTOR = 8
 """The factor by which the pages of a scan grow, up to their limits."""
 
-_PAGES_IN_WINDOW = 16
-"""How many pages of keys etcd may count for one. Counting is that much cheaper."""
+_PAGES_IN_WINDOW = 4
+"""How many pages of keys etcd may count for one, if that is over `RANGE_KEYS`."""
 
 _MAX_SORTED_KEYS = 1000
 

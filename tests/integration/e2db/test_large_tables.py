@@ -100,7 +100,6 @@ class WithQueue(DatabaseTestCase):
         """No query makes etcd count the rest for each page, which is 60 times all."""
         jobs = self.open(line)
         self.patch(scan, "RANGE_KEYS", 400)
-        self.patch(scan, "_PAGES_IN_WINDOW", 4)
         self.patch(scan, "_MAX_SORTED_KEYS", 400)
         self.patch(scan, "_MAX_PAGE_KEYS", 100)
         done = jobs.where(jobs.state == "done")
