@@ -49,7 +49,7 @@ class Scan:
     Reads ranges of etcd keys page by page within a transaction. The results include the
     uncommitted writes that the transaction had made when the scan began.
 
-    :param first_page: how many keys to ask for at first.
+    :param wanted: how many keys may be enough. Pages then only double what was read.
     :param writes: an earlier copy of the transaction's writes, to use instead.
     :param window: that of an earlier scan, which ended where this one begins.
     :ivar max_page: the most keys that the pages grow to.
@@ -60,7 +60,7 @@ class Scan:
         self,
         stm: STM,
         ranges: Ranges,
-        first_page: int = FIRST_PAGE_KEYS,
+        wanted: int | None = None,
         writes: Mapping[bytes, Entry | None] | None = None,
         window: Window | None = None,
     ) -> None:
@@ -71,7 +71,9 @@ class Scan:
         self._ranges = ranges
         self._ahead: Sequence[Entry] = ()
         self._left = deque(ranges)
-        self._size = min(first_page, FIRST_PAGE_KEYS)
+        self._wanted = wanted or _MAX_PAGE_KEYS
+        self._keys_read = 0
+        self._size = min(self._wanted, FIRST_PAGE_KEYS)
         self._width = stm.client.settings.max_txn_ops
         self._writes = stm.writes.copy() if writes is None else writes
 
@@ -93,6 +95,7 @@ class Scan:
             return ahead
         before = self._unread()
         page = await self._read_what_fits()
+        self._keys_read += len(page)
         if self._left and page:
             mean = sum(len(entry.key) + len(entry.value) for entry in page) // len(page)
             self._size = max(
@@ -100,6 +103,7 @@ class Scan:
                 min(
                     self._size * _PAGE_GROWTH_FACTOR,
                     _PAGE_BYTES // mean,
+                    max(self._wanted, self._keys_read, FIRST_PAGE_KEYS),
                     self.max_page,
                     _MAX_PAGE_KEYS,
                 ),

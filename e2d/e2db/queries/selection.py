@@ -288,8 +288,7 @@ class Selection:
     def _scan(self, ranges: Ranges) -> Scan:
         """Begin to read index ranges that have the query's order."""
         kind = DescendingScan if self._descending else Scan
-        first_page = self._wanted or FIRST_PAGE_KEYS
-        return kind(self._rows.stm, ranges, first_page, self._writes, self._window)
+        return kind(self._rows.stm, ranges, self._wanted, self._writes, self._window)
 
     def _scan_matches(self) -> Scan:
         return Scan(self._rows.stm, self._access.ranges, writes=self._writes)
@@ -299,8 +298,6 @@ class Selection:
         if after is not None:
             ranges = self._between(ranges, self._layout.keys.prefix + after, None)
         scan = self._scan(ranges)
-        if self._access.exact and self._wanted:
-            scan.max_page = self._wanted
         self._scanned = scan.scanned
         self._rows.stm.scans.append(self._scanned)
         async for batch in self._read(scan):

@@ -113,7 +113,7 @@ class WithQueue(DatabaseTestCase):
                 self.reset()
                 self.assertEqual(rows[::step], by_pages(query.order_by(order), 100))
                 self.assertLess(self.cost.counted, 25 * ROWS)
-                self.assertLess(self.cost.returned, 6 * ROWS)
+                self.assertLess(self.cost.returned, 3 * ROWS)
                 self.assertLess(self.cost.calls, 1000)
         for order, step in ((jobs.id.asc(), 1), (jobs.id.desc(), -1)):
             self.reset()
