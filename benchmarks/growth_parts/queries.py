@@ -1,8 +1,9 @@
 """
 Each shape of e2db's queries, in both directions, beside raw requests.
 
-The peer gets the same rows with the fewest range requests on the same client, and only
-parses their JSON. It knows where they are. Quick cases and peers are repeated.
+The peer gets as many rows with the fewest range requests on the same client, and only
+parses their JSON. For pages it first lists the keys, and then asks for exactly each
+page. It always reads upwards. Quick cases and their peers are repeated.
 
 Etcd counts all keys of a range, whatever the limit. So the job of a query with a limit
 grows with the table too, though by far less than a microsecond for each row.
@@ -89,14 +90,24 @@ class Table:
         start = self.prefix(index)
         while count:
             entries = self.call(index, key=start, limit=min(count, RAW_KEYS)).kvs
-            if entries[0].value:
-                for entry in entries:
-                    json.loads(entry.value)
-            else:
-                ids = (entry.key.partition(TERMINATOR)[2] for entry in entries)
-                self.get(list(ids))
+            self.parse(entries)
             start = entries[-1].key + b"\0"
             count -= len(entries)
+
+    def read_pages(self, index: str, count: int) -> None:
+        """Read so many rows from the start of an index, one page at a time."""
+        keys = self.call(index, limit=count, keys_only=True).kvs
+        for page in batched(keys, PAGE):
+            end = page[-1].key + b"\0"
+            self.parse(self.call(index, key=page[0].key, range_end=end).kvs)
+
+    def parse(self, entries: Sequence[Any]) -> None:
+        """Parse the rows of entries. Large rows are read first."""
+        if not entries[0].value:
+            self.get([entry.key.partition(TERMINATOR)[2] for entry in entries])
+            return
+        for entry in entries:
+            json.loads(entry.value)
 
     def get(self, ids: Sequence[bytes]) -> None:
         """Read rows by their encoded primary keys."""
@@ -244,6 +255,9 @@ def cases_of(shape: Shape, *, down: bool) -> Iterator[Case[Table]]:
     def read_all(table: Table) -> None:
         table.read(index, int(shape.reads * len(table.rows)))
 
+    def read_pages(table: Table) -> None:
+        table.read_pages(index, int(shape.reads * len(table.rows)))
+
     def first(table: Table) -> list[Job]:
         return query(table).limit(LIMIT).all()
 
@@ -256,7 +270,12 @@ def cases_of(shape: Shape, *, down: bool) -> Iterator[Case[Table]]:
     case = partial(Case[Table], peer=read_all, peer_name="raw")
     yield case(f"{name}: loop", lambda table: list(query(table)), is_all)
     if shape.order != "plain":  # or each page sorts all rows, as the manual says
-        yield case(f"{name}: pages", lambda table: by_pages(query(table)), is_all)
+        yield case(
+            f"{name}: pages",
+            lambda table: by_pages(query(table)),
+            is_all,
+            peer=read_pages,
+        )
     if shape in SORTED:
         yield case(f"{name}: limit", first, is_first)
     else:
