@@ -144,7 +144,7 @@ ALL = [
 ]
 OF_AGENT = [
     *only(ALL, "status|top$|diff --revision=.old.$|prefix=/$"),
-    command(f"snapshot restore --to-dir=out/d {MEMBER} --yes", "out/d", RESTORE),
+    command(f"snapshot restore --to-dir=out/d {MEMBER} --yes", "out/d", DRILL),
     *only(ALL, "old} --yes|save"),
 ]
 
@@ -165,7 +165,7 @@ SCENES = [
         "keys, S3",
         10_000,
         Setup(s3=True),
-        only(ALL, "verify$|db$|copy --to|prefix=/$|save"),
+        only(ALL, "verify$|out/db$|copy --to|prefix=/$|save"),
     ),
     _scene(
         "keys, passphrase",

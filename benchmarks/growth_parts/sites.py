@@ -234,6 +234,8 @@ def new_site(
         (node.root / "store").mkdir()
         site.configure(file=f"file://{node.root}/store/", encryption=True, **_QUIET)
         site.configure(compression="zstd", **site.new_secret("secret"))
+        if not setup.passphrase:  # its signatures outlast the case that changes keys
+            site.configure(signingKeyFile=site.new_secret("signing")["keyFiles"])
         if setup.s3:
             site.configure(file=f"s3://{shared_s3().bucket()}/", s3=shared_s3().keys())
         site.configure(**snapshot)

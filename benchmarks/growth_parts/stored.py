@@ -295,7 +295,7 @@ IN_S3 = [
     command("snapshot copy --to={bucket}", "copied [1-9]", prepare=new_bucket),
     *(
         evolve(e, peer=None)
-        for e in only(OF_SNAPSHOTS, "list$|drills|verify|get|rekey|--yes")
+        for e in only(OF_SNAPSHOTS, "list$|verify|get|rekey|--yes")
     ),
 ]
 
@@ -309,7 +309,7 @@ def _scene(
 ) -> Scene[Site]:
     unit = name.partition(",")[0].replace("log", "seconds")
     return Scene(
-        name, unit, 2, usual, partial(with_backups, add, Setup(**setup)), cases
+        name, unit, 3, usual, partial(with_backups, add, Setup(**setup)), cases
     )
 
 
