@@ -148,6 +148,7 @@ def build(size: int, options: Options) -> Iterator[Table]:
             key = {"key": b"/e2db/default/tables/Job/schema"}
             schema = channel.call_blocking(methods.RANGE, key, 300, ()).kvs[0].value
             generation = json.loads(schema)["generation"].encode()
+            assert node.process is not None
             yield Table(jobs, rows, channel, generation, node.process.pid)
         channel.close()
     finally:

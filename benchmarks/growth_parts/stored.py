@@ -295,7 +295,7 @@ IN_S3 = [
     command("snapshot copy --to={bucket}", "copied [1-9]", prepare=new_bucket),
     *(
         evolve(e, peer=None)
-        for e in only(OF_SNAPSHOTS, "list$|verify|get|rekey|--yes")
+        for e in only(OF_SNAPSHOTS, "list$|verify|copy|keys get|rekey|--yes")
     ),
 ]
 
