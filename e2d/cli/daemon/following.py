@@ -67,6 +67,7 @@ class Progress:
     _last: str = ""
     _bar: ExitStack = field(factory=ExitStack, init=False)
     _advance: Callable[[int], None] | None = field(default=None, init=False)
+    _total: int = field(default=0, init=False)
 
     def tell(
         self, text: str, done: int | None = None, total: int | None = None
@@ -77,14 +78,16 @@ class Progress:
         """
         words = without_progress(text)
         if words != self._last:
+            if self._advance is not None:  # a poll seldom sees the end of a stage
+                self._advance(self._total)
             self.close()
-            self._advance = None
             echo(text, err=True)
         self._last = words
         if total and done is not None:
             from e2d.cli.backups.output import progress_bar
 
             if self._advance is None:
+                self._total = total
                 self._advance = self._bar.enter_context(progress_bar("", total))
             self._advance(done)
 
@@ -93,8 +96,9 @@ class Progress:
         self.tell(progress.stage, progress.done_bytes, progress.total_bytes)
 
     def close(self) -> None:
-        """End the bar, if there is one."""
+        """End the bar where it stands, if there is one."""
         self._bar.close()
+        self._advance = None
 
 
 class _Daemon(Protocol):

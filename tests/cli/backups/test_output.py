@@ -51,8 +51,17 @@ class ProgressBarTests(SynchronousTestCase):
             for report in [*reports, ("restoring",), ("checking", 1, 2)]:
                 stages.report(JobProgress(*report))
         self.assertRegex(
-            out.getvalue(), "^fetching\n.*25%.*75%.*\nrestoring\nchecking\n.*50%.*\n$"
+            out.getvalue(),
+            "^fetching\n.*25%.*75%.*100%.*\nrestoring\nchecking\n.*50%[^%]*\n$",
         )
+
+    def test_second_attempt(self) -> None:
+        """The bar of a job that has failed is not filled, and the next has its own."""
+        with redirect_stderr(Terminal()) as out, closing(Progress()) as stages:
+            stages.tell("fetching", 3, 4)
+            stages.close()
+            stages.tell("fetching", 1, 4)
+        self.assertRegex(out.getvalue(), "75%[^%]*\n.*25%[^%]*\n$")
 
 
 class CommandTests(StoreCase):
