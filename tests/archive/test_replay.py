@@ -3,6 +3,7 @@
 import struct
 import tracemalloc
 from datetime import UTC, datetime
+from hashlib import sha256
 from io import BytesIO
 from itertools import count
 from tempfile import TemporaryFile
@@ -25,6 +26,7 @@ from e2d.archive.rows import encode_varint, tombstone_row
 from e2d.archive.segments import (
     DataKey,
     Mark,
+    Payload,
     Position,
     Records,
     Segment,
@@ -40,6 +42,7 @@ from simulation.snapshot_store import MemorySnapshotStore
 from tests.archive.bbolt.databases import appended, checked, rows_of
 from tests.archive.samples import DATABASE, REVISION
 from tests.options import examples, slow
+from tests.snapshots.writing.changes.cases import sealing
 from tests.snapshots.writing.changes.logged import result
 
 FOLDER = ClusterFolder(lineage="ab" * 8, generation=1, cluster_id=1)
@@ -377,6 +380,37 @@ class UnusualRowTests(ReplayCase):
             odd = Segment(evolve(made.header, records_bytes=stated), payload)
             with self.assertRaises(ArchiveError):
                 list(odd.open(None))
+
+    def announcing(self, row_bytes):
+        """A segment of a few bytes, which begins a row of this size."""
+        made = make_segment(
+            self.START, Records([Change(self.AT, False, b"")], {}, None)
+        )
+        packed = zstandard.compress(struct.pack(">BqI", 0, self.AT, row_bytes))
+        payload = Payload(len(packed), sha256(packed).hexdigest(), [packed])
+        return Segment(evolve(made.header, records_bytes=row_bytes + 13), payload)
+
+    def test_row_limit(self) -> None:
+        """A row over the manual's 256 MiB is refused by its length, before any data."""
+        self.assertEqual(next(self.announcing(256 << 20).open(None)).changes, [])
+        self.assertRaises(ArchiveError, next, self.announcing(256 << 20 | 1).open(None))
+
+    def test_forged_is_not_unpacked(self) -> None:
+        """Where signatures are required, the header and the payload must have one."""
+        keys, odd = sealing(b"a"), self.announcing(256 << 20)
+        signed = b"".join(odd.encode(keys.signing_key))
+        self.patch(Segment, "open", lambda *_: self.fail("it was unpacked"))
+        for content, reason in (
+            (b"".join(odd.encode(None)), "sign"),
+            (b"".join(odd.encode(sealing(b"b").signing_key)), "sign"),
+            (signed.replace(b"268435469", b"268435468"), "changed after it was signed"),
+            (signed[:-1] + b"?", "SHA-256"),
+        ):
+            store = MemorySnapshotStore()
+            result(store.write(str(name_of(odd.header, odd.header)), content))
+            replay = Replay(None, REVISION, self.AT)
+            with self.assertRaisesRegex(ArchiveError, reason):
+                result(LogReader(store, keys).replay(replay, FOLDER))
 
     def assert_damaged(self, put, delete) -> None:
         """A check of a revision with these rows blames the segment."""

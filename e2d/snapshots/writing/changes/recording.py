@@ -32,6 +32,7 @@ from e2d.archive.errors import ArchiveError
 from e2d.archive.names import ClusterFolder
 from e2d.archive.sealing import KEY_BYTES
 from e2d.archive.segments import (
+    MAX_RECORD_BYTES,
     NONCE_BYTES,
     DataKey,
     Mark,
@@ -258,6 +259,9 @@ class Recorder:
 
     async def _add(self, run: _Run, batch: Changes) -> None:
         changes = batch.changes
+        sizes = [len(change.row) for change in changes]
+        if max(sizes) > MAX_RECORD_BYTES:  # no reader would accept the segment
+            raise Gap(f"a key and its value have over {mebibytes(MAX_RECORD_BYTES)}")
         follows = None
         after = run.start.revision
         if run.writer is None:
@@ -268,8 +272,7 @@ class Recorder:
             if self._deletes is not None:
                 self._deletes.begin_segment(run.folder, after)
         part = Records(changes, await self._ttls.of(batch), follows)
-        size = sum(map(len, map(attrgetter("row"), changes)))
-        if run.writer.records_bytes + size <= _QUICK_BYTES:
+        if run.writer.records_bytes + sum(sizes) <= _QUICK_BYTES:
             run.writer.add(part, after)
         else:
             await self._run_in_pool(partial(run.writer.add, part, after))

@@ -8,6 +8,7 @@ from types import SimpleNamespace
 from twisted.internet.defer import succeed
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.archive import segments
 from e2d.archive.errors import ArchiveError
 from e2d.archive.refusals import LogBroken
 from e2d.archive.rows import split_row
@@ -15,7 +16,7 @@ from e2d.cluster.etcd_keys import LastSnapshot, encode_snapshot
 from e2d.interfaces import EtcdRefused, StoreError
 from e2d.snapshots.reading.change_log import LogReader
 from e2d.snapshots.restoring.fetching import SnapshotFetcher
-from e2d.snapshots.writing.changes import service
+from e2d.snapshots.writing.changes import recording, service
 from e2d.snapshots.writing.changes.recording import BacklogLimit
 from e2d.snapshots.writing.rekeying import Rekeyer
 from e2d.support import files
@@ -53,6 +54,16 @@ class LargeCase(LogCase):
 
 class LargeTests(LargeCase):
     """The disk has room."""
+
+    def test_row_over_limit(self) -> None:
+        """No reader would accept it, so a snapshot takes the log's place."""
+        for module in (recording, segments):
+            self.patch(module, "MAX_RECORD_BYTES", MB)
+        self.burst(1)
+        self.saving.pass_seconds(35)
+        self.log.write(2)
+        self.assertEqual(self.log.restorable(), self.revision)
+        self.assertEqual(self.saving.etcd.sent, self.snapshots + 1)
 
     @slow
     def test_one_watch(self) -> None:
