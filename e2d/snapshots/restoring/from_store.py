@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from datetime import datetime
 from functools import partial
 
@@ -60,16 +61,19 @@ class StoredBackups:
         progress(JobProgress(stage))
         try:
             keys = await self._threads.run(self._keys)
-            fetcher = SnapshotFetcher(self._store, keys, run_in_pool=self._threads.run)
+            fetcher = SnapshotFetcher(
+                self._store,
+                keys,
+                run_in_pool=self._threads.run,
+                progress=partial(_in_tenths, progress),
+            )
             backup = await fetcher.named(source.name)
             total = None if backup.manifest is None else backup.manifest.snapshot_bytes
 
             def on_fetched(done: int) -> None:
                 self._work.require_space_to_fetch(done, total)
-                if total is None or done <= total:
+                if total is None or done <= total:  # the rest is the change log's
                     progress(JobProgress(stage, done, total))
-                else:  # nothing says how much the change log will add
-                    progress(JobProgress("replaying the change log", done - total))
 
             await self._threads.run(partial(on_fetched, 0))
             try:
@@ -89,6 +93,15 @@ class StoredBackups:
             raise JobFailed(Problem.of(error)) from None
         self._log.info("Fetched {what}", what=source.title)
         return backup.etcd_version, await _as_of(backup, fetcher), was_encrypted
+
+
+@contextmanager
+def _in_tenths(
+    report: ReportProgress, label: str, total: int
+) -> Iterator[Callable[[int], None]]:
+    """Report work that is not counted in bytes, with its share in the stage's name."""
+    report(JobProgress(f"{label}, 0% done"))
+    yield lambda done: report(JobProgress(f"{label}, {done * 10 // total * 10}% done"))
 
 
 async def _as_of(backup: Backup, fetcher: SnapshotFetcher) -> datetime | None:

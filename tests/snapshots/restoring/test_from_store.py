@@ -15,7 +15,7 @@ class ProgressTests(LogCase):
     """What a restore reports while it fetches."""
 
     def test_replay(self) -> None:
-        """The change log is a stage of its own, whose size is not known."""
+        """The change log is a stage of its own, which advances with the revisions."""
         self.log.write(3)
         backups = StoredBackups(
             threads=ThreadCalls(at_once),
@@ -28,7 +28,7 @@ class ProgressTests(LogCase):
         )
         reports = []
         result(backups.fetch(backup.source, self.mktemp(), reports.append))
-        last = reports[-1]
         self.assertEqual(
-            (last.stage, last.total_bytes), ("replaying the change log", None)
+            [report.stage for report in reports[-4:]],
+            [f"replaying the change log, {share}% done" for share in (0, 50, 70, 100)],
         )
