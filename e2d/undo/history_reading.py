@@ -406,8 +406,8 @@ class HistoryReader:
                 show(size)
 
     def _lacks_part_of(self, stored: LogObject) -> bool:
-        name = stored.name
-        return bool(self.history.missing(Revisions(name.first - 1, name.last)))
+        last = min(stored.name.last, self.limit)
+        return bool(self.history.missing(Revisions(stored.name.first - 1, last)))
 
     def _take(self, reader: LogReader, segment: Segment) -> None:
         """

@@ -86,6 +86,21 @@ class CostTests(ReadingCase):
         result(self.reader().read(self.revision - 18))
         self.assertEqual(len(checks), 2)  # for the database, and its first rows
 
+    def test_until(self) -> None:
+        """An object that goes on after the last wanted revision is read once."""
+        self.log.write(5)
+        self.saving.pass_seconds(180)
+        reader, taken = self.reader(), []
+        take = HistoryReader._take
+        self.patch(
+            HistoryReader,
+            "_take",
+            lambda *given: taken.append(given[-1].header) or take(*given),
+        )
+        result(reader.read(1, self.revision - 2))
+        self.assertTrue(taken)
+        self.assertEqual(len(taken), len(set(taken)))
+
     def test_progress(self) -> None:
         """The bar moves within a merged object, and a snapshot's keys have one too."""
         self.log.write(5)
