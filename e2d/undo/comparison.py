@@ -28,6 +28,7 @@ from e2d.cluster.etcd_keys import (
 )
 from e2d.cluster.leases import counterpart, is_lock_key
 from e2d.interfaces import KeyValue
+from e2d.interfaces.progress import ShowProgress, no_progress
 from e2d.model.changes import Change
 from e2d.undo.temporary_files import Growth, require_space, scratch_database
 
@@ -163,11 +164,13 @@ class Comparison:
     The methods raise ``sqlite3.Error`` or `UndoError` if the disk is full.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, progress: ShowProgress = no_progress) -> None:
+        self._progress = progress
         self._database = scratch_database(_SCHEMA)
         self._has_unchanged = False
         self._growth = Growth()
         self._sort_bytes = 0
+        self._untaken_rows = 0
         self._sorted: Iterator[PastRow] | None = None
 
     def add_past(self, rows: Iterable[PastRow]) -> None:
@@ -185,6 +188,7 @@ class Comparison:
         """
         assert self._sorted is None
         self._sort_bytes += sum(len(row[0]) + _SORT_ROW_BYTES for row in rows)
+        self._untaken_rows += len(rows)
         self._store("unsorted", rows)
 
     def _store(self, table: str, rows: Sequence[PastRow]) -> None:
@@ -199,6 +203,7 @@ class Comparison:
             self._sorted = self._database.execute(_SORTED)
             self._sort_bytes = 0
         for row in self._sorted or ():
+            self._untaken_rows -= 1
             yield row
             if last is not None and row[0] >= last:
                 return
@@ -207,13 +212,19 @@ class Comparison:
     def _tables(self) -> sqlite3.Connection:
         """The database, once ``past`` has the remaining rows of `add_writes`."""
         if self._sort_bytes or self._sorted:
-            self.add_past(self._take_sorted(None))
+            rows = self._take_sorted(None)
+            total = self._untaken_rows  # with those that a later write has replaced
+            with self._progress("sorting the keys", total) as show:
+                for batch in batched(rows, _ROWS_AT_ONCE, strict=False):
+                    self._store("past", batch)
+                    show(total - self._untaken_rows)
+                show(total)
             self._drop_unsorted()
         return self._database
 
     def _drop_unsorted(self) -> None:
         self._sorted = None
-        self._sort_bytes = 0
+        self._sort_bytes = self._untaken_rows = 0
         self._database.execute("DELETE FROM unsorted")
 
     def add_changes(self, changes: Iterable[Change]) -> None:

@@ -1,5 +1,7 @@
 """Tests of `e2d.undo.comparison`."""
 
+from contextlib import nullcontext
+
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -102,6 +104,19 @@ class ComparisonTests(SynchronousTestCase):
             comparison.add_range((), [KeyValue(key, b"secret", 2, 2, 1)])
         self.assertEqual(list(filter(comparison.past_value, keys)), [b"000"])
         self.assertEqual(checks, [0])
+
+    def test_progress(self) -> None:
+        """The keys that etcd's pages have not passed are sorted under a bar."""
+        shown = []
+
+        def progress(_label, total):
+            return nullcontext(lambda done: shown.append((done, total)))
+
+        comparison = Comparison(progress)
+        comparison.add_changes(put(2, b"%02d" % (n % 40)) for n in range(50))
+        comparison.add_range((), [KeyValue(b"03", b"secret", 2, 2, 1)])
+        self.assertEqual(len(found(comparison)[0]), 39)
+        self.assertEqual(shown, [(16, 46), (32, 46), (36, 46), (46, 46)])
 
     def test_forget(self) -> None:
         """Nothing stays of a source that has failed midway."""

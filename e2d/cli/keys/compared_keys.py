@@ -10,6 +10,7 @@ from attrs import define, evolve, field
 
 from e2d.advice import quoted
 from e2d.archive.rows import Selection
+from e2d.cli.backups.output import progress_bar
 from e2d.cli.backups.session import Session
 from e2d.cli.key_access import word
 from e2d.cli.terminal import WrongUsage, print_note
@@ -160,7 +161,7 @@ class ComparedKeys:
             else:
                 return
         self._scope = self.selection
-        self.comparison = keys = Comparison()
+        self.comparison = keys = Comparison(progress_bar)
         self.past = await self._session.compare(self._scope, wanted, generation, keys)
         self.existed = keys.has_past()
 

@@ -10,6 +10,7 @@ from attrs import frozen
 from e2d.archive.refusals import NotRestorable
 from e2d.archive.rows import Selection
 from e2d.cli.backups.options import KeyOptions, Wanted
+from e2d.cli.backups.output import progress_bar
 from e2d.cli.backups.session import Session
 from e2d.cli.keys.compared_keys import ComparedKeys
 from e2d.cli.keys.diff_output import is_long, print_diff, print_diff_as_json
@@ -61,7 +62,7 @@ class Diff:
         self, session: Session, keys: Selection, to: int | datetime
     ) -> tuple[Comparison, Past, Past]:
         """Compare two past states; also return where each was read."""
-        states = PastStates()
+        states = PastStates(progress_bar)
         try:
             later = await session.read_past(keys, to, self.generation, states)
         except NotRestorable as refusal:  # its advice would replace the other moment
