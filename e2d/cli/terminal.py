@@ -9,6 +9,7 @@ import signal
 import sys
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -16,7 +17,7 @@ from attrs import evolve
 
 from e2d.advice import Advice, Command, commands_of
 from e2d.advice.problem import Problem
-from e2d.advice.target import Target
+from e2d.advice.target import UNKNOWN_CONFIG, Target
 from e2d.cli.text import Line, Tone
 from e2d.status.json_form import from_json
 from e2d.status.text import printable
@@ -69,6 +70,8 @@ def _target(context: click.Context) -> Target:
         # Repeat the user's own option, if any is needed.
         socket_too = target.socket if config == target.default_config else None
         target = evolve(target, config=config, socket=socket_too)
+    if target.config and Path(target.config).is_fifo():
+        target = evolve(target, config=UNKNOWN_CONFIG[1])  # a pipe is read only once
     return evolve(target, socket=socket or target.socket)
 
 

@@ -524,6 +524,11 @@ class PackagedTests(SynchronousTestCase):
         for typed in ([], ["-c", str(self.file)], ["--socket", PACKAGED_SOCKET]):
             self.assertEqual(self.hints(*typed), ["", "", f"-c {self.file}"])
 
+    def test_hints_after_a_pipe(self) -> None:
+        """The next command could not read it again."""
+        os.mkfifo("pipe")
+        self.assertEqual(self.hints("-c", "pipe"), ["-c CONFIG"] * 3)
+
     def test_hints_beside_another_file(self) -> None:
         """All name it if a plain command would read ``config.yaml``."""
         Path("config.yaml").write_text(_PLACED)
