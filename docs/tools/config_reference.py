@@ -33,9 +33,9 @@ Configuration
 
 e2d reads one YAML file: ``-c FILE``, ``-c -`` for standard input, or else
 ``config.yaml`` in the working directory. Without a file, it runs a single node on
-loopback. ``e2d config check`` lists all errors, and ``e2d config schema`` prints a JSON
-Schema. ``e2d config show`` prints the effective values without secrets; its ``--json``
-shows an unset ``snapshot.interval`` as ``1m``.
+loopback. ``e2d config check`` lists up to 100 errors, and ``e2d config schema`` prints
+a JSON Schema. ``e2d config show`` prints the effective values without secrets; its
+``--json`` shows an unset ``snapshot.interval`` as ``1m``.
 
 Commands fall back to ``/etc/e2d/e2d.yaml``, except for ``e2d run``, ``certs init`` and
 ``generate``, and ``snapshot restore``, ``prune`` and ``rekey``. Most only warn of
