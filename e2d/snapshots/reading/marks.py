@@ -43,6 +43,9 @@ FOREVER = datetime.max.replace(tzinfo=UTC)
 NAME_PATTERN = r"(?![0-9a-f]{8}$|(?:latest|original)$)[A-Za-z][-A-Za-z0-9_]{0,62}"
 """Matches a snapshot's name. It looks like no version, option, path or file name."""
 
+STAND_IN = b"e2d could not read this mark in the store that it copied.\n"
+"""Copied in place of an unreadable mark. As any invalid mark, it keeps a snapshot."""
+
 _FORMAT = 1
 _READS_AT_ONCE = 8
 
@@ -131,6 +134,9 @@ class Mark:
     @classmethod
     def decode(cls, snapshot: SnapshotName, content: bytes) -> Mark:
         """Decode a snapshot's mark, or note its ``damage``. No signature is checked."""
+        if content == STAND_IN:
+            damage = "its original could not be read when the snapshot was copied"
+            return cls(snapshot=snapshot, damage=damage)
         try:
             fields = check.Fields(check.parse_json(content, MAX_MANIFEST_BYTES))
             fields.required("format", check.number(_FORMAT))

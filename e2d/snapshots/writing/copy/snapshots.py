@@ -8,7 +8,7 @@ from contextlib import suppress
 from e2d.archive.errors import ArchiveError
 from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.interfaces import ObjectMissing, ObjectUnreadable
-from e2d.snapshots.reading.marks import Mark, read_mark
+from e2d.snapshots.reading.marks import STAND_IN, Mark, read_mark
 from e2d.snapshots.stores.listing import MAX_CHECKED, first_snapshots, listed_as
 from e2d.snapshots.stores.objects import read_document
 from e2d.snapshots.writing.copy.transfers import (
@@ -17,9 +17,6 @@ from e2d.snapshots.writing.copy.transfers import (
     snapshot_check,
 )
 from e2d.support.services import for_each
-
-_STAND_IN = b"e2d could not read this mark in the store that it copied.\n"
-"""Written in place of an unreadable mark. As any invalid mark, it keeps a snapshot."""
 
 
 async def copy_snapshot(
@@ -90,17 +87,19 @@ async def _copy_mark(transfers: Transfers, name: SnapshotName) -> None:
     try:
         content = await read_document(transfers.source, name.mark)
         mark = Mark.decode(name, content)
+        may_replace = content != STAND_IN  # the target may have its original
     except ObjectMissing:
         return
     except ObjectUnreadable as error:
-        content, mark = _STAND_IN, Mark(snapshot=name, damage=str(error))
+        content, mark = STAND_IN, Mark(snapshot=name, damage=str(error))
+        may_replace = True
     if mark.damage:
         transfers.warn(
             f"snapshot {name.version} is kept, since its mark cannot be read:"
             f" {mark.damage}"
         )
     held = await read_mark(transfers.target, name)
-    if held is None or _replaces(mark, held):
+    if held is None or (may_replace and _replaces(mark, held)):
         await transfers.write(name.mark, content, replace=held is not None)
 
 

@@ -85,6 +85,16 @@ class MarkTests(SynchronousTestCase):
             self.assertEqual(self.world.copy().warnings, [])
             self.assertFalse(self.go_on())
 
+    def test_stand_in_on_the_way_back(self):
+        """The copy's stand-in says what it is, and never replaces its original."""
+        content = self.mark(None, 1)
+        self.world.store.archived.add(self.own.mark)
+        self.world.copy()
+        self.world.store.archived.clear()
+        (warning,) = self.world.copy_back().warnings
+        self.assertEqual(self.world.store.content[self.own.mark], content)
+        self.assertIn("its original could not be read", warning.text)
+
     def test_way_back(self):
         """A store that has lost the snapshot gets it back with its mark."""
         content = self.mark(FOREVER, 1)
