@@ -57,6 +57,12 @@ class LimitTests(SynchronousTestCase):
         paths = (str(self.tmpfs), "/proc", f"{self.tmpfs}/missing")
         self.assertEqual(list(map(is_in_memory, paths)), [True, False, False])
 
+    def test_disk_costs_no_table(self) -> None:
+        """Each write to a store asks, so a disk is known without the mounts."""
+        self.patch(os, "major", lambda _device: 8)
+        self.patch(Path, "read_bytes", lambda path: self.fail(f"{path} was read"))
+        self.assertFalse(is_in_memory(str(ROOT)))
+
     def test_scratch_file(self) -> None:
         """A file may take all memory but etcd's reserve."""
         self.assertEqual(self.refusal(164, "scratch_file(100 * MIB).close()"), "")

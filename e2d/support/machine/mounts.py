@@ -39,6 +39,8 @@ def is_in_memory(path: str) -> bool:
     """Whether a path is on a tmpfs; False if that is not known. Blocks."""
     with suppress(OSError):
         device = os.stat(path).st_dev
+        if os.major(device):  # a tmpfs is an "unnamed device" of Linux's devices.txt
+            return False
         # The fields are in proc_pid_mountinfo(5).
         line = rb"(?m)^\d+ \d+ %d:%d .* - tmpfs " % (os.major(device), os.minor(device))
         return bool(re.search(line, Path("/proc/self/mountinfo").read_bytes()))
