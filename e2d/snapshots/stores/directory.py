@@ -17,7 +17,7 @@ from zope.interface import implementer
 
 from e2d.advice.failure import Cause
 from e2d.advice.problem import Problem
-from e2d.archive.names import is_foreign
+from e2d.archive.names import SNAPSHOT_SUFFIX, is_foreign
 from e2d.archive.retention import NO_ROOM_ADVICE
 from e2d.interfaces import (
     ORIGINAL,
@@ -40,7 +40,6 @@ from e2d.support.files import (
     explain_error,
     lacks_inodes_for,
     open_regular,
-    remove_file,
     require_room_beside,
     sync_directory,
 )
@@ -209,19 +208,21 @@ class DirectoryStore:
 
     async def remove(self, name: str) -> None:
         """Delete a file of the store. A missing file is not an error."""
-        path = self._path(name)
-        await self.in_pool("remove", lambda: _remove(self._names, path))
+        await self.remove_at_once([name])
 
     async def remove_at_once(self, names: Sequence[str]) -> set[str]:
-        """Delete files, and sync their directories only once; return their names."""
+        """
+        Delete files, and sync their directories only once; return their names.
+
+        A snapshot needs no sync. Its manifest was removed before it, so a crash only
+        brings back an unfinished upload, which pruning removes.
+        """
 
         def remove() -> None:
             changed = set()
             for path in map(self._path, names):
-                directory = os.path.dirname(path)
-                with suppress(FileNotFoundError), self._names.changing(directory):
-                    os.unlink(path)
-                    changed.add(directory)
+                if _unlink(self._names, path) and not path.endswith(SNAPSHOT_SUFFIX):
+                    changed.add(os.path.dirname(path))
             for directory in changed:
                 sync_directory(directory)
 
@@ -354,7 +355,7 @@ class _Upload:
             path = os.path.join(directory, name)
             with suppress(OSError):  # another node was faster, or another user owns it
                 if os.stat(path).st_mtime < before:
-                    _remove(self._names, path)
+                    _unlink(self._names, path)
 
     def append(self, piece: bytes) -> None:
         """Append bytes to the temporary file. Blocks."""
@@ -388,7 +389,7 @@ class _Upload:
     def discard(self) -> None:
         """Delete the temporary file. Blocks."""
         self._file.close()
-        _remove(self._names, self._temporary)
+        _unlink(self._names, self._temporary)
 
 
 def _is_about_directory(error: OSError) -> bool:
@@ -405,9 +406,12 @@ def _is_about_directory(error: OSError) -> bool:
     )
 
 
-def _remove(names: DirectoryNames, path: str) -> None:
+def _unlink(names: DirectoryNames, path: str) -> bool:
+    """Delete a file without a sync, and return whether it was there."""
     with suppress(FileNotFoundError), names.changing(os.path.dirname(path)):
-        remove_file(path)
+        os.unlink(path)
+        return True
+    return False
 
 
 def _link(source: str, target: str) -> bool:

@@ -105,6 +105,16 @@ class DirectoryStoreTests(StoreContract, SynchronousTestCase):
         inodes = [(self.root / name).stat().st_ino for name in "ab"]
         self.assertCountEqual(synced, inodes)
 
+    def test_syncs_of_a_pruned_snapshot(self) -> None:
+        """The manifest is gone for good before its snapshot, which needs no sync."""
+        for name in "1.json", "1.snap":
+            self.successResultOf(self.store.write(name, b"x"))
+        synced = []
+        self.patch(os, "fsync", lambda _file: synced.append(os.listdir(self.root)))
+        for name in "1.json", "1.snap":
+            self.successResultOf(self.store.remove(name))
+        self.assertEqual((synced, os.listdir(self.root)), ([["1.snap"]], []))
+
     def test_cost_of_a_write(self) -> None:
         """One call in a thread syncs the file, and then the directory with its name."""
         calls, synced = [], []
