@@ -437,10 +437,14 @@ class BackupChooser:
                 self._warn(subject, Weakness.UNSIGNED)
             return backup
         to_check = manifest.document, manifest.keys, self.keys
-        try:
+
+        def check() -> tuple[bool, list[Weakness]]:
             if self._needs_signature:
-                await self._run_in_pool(partial(require_signature, *to_check))
-            signed, weaknesses = await self._run_in_pool(partial(examine, *to_check))
+                require_signature(*to_check)
+            return examine(*to_check, signed=self._needs_signature)
+
+        try:
+            signed, weaknesses = await self._run_in_pool(check)
             backup = await self._settled(backup)
             for weakness in weaknesses:
                 with suppress(KeyMissing):  # reading it will report that instead

@@ -206,7 +206,7 @@ class MisreadTests(StoreCase):
         self.use("plain")
         fetcher = SnapshotFetcher(self.store, self.keys(), True)
         backup = result(fetcher.choose(None))
-        self.patch(DirectoryStore, "objects_after", refuse)
+        self.patch(DirectoryStore, "objects_below", refuse)
         with redirect_stderr(StringIO()) as said:
             result(_with_its_log(fetcher, backup, Wanted(None, None)))
         self.assertIn("denied", said.getvalue())
@@ -276,6 +276,16 @@ class SignatureTests(StoreCase):
         _scrypt.cache_clear()
         self.assertEqual((self.verify(), self.backup.signed), ([], True))
         self.assertEqual(_scrypt.cache_info().misses, 1)
+
+    def test_one_call_in_a_thread(self) -> None:
+        """A rekey makes these checks for each snapshot."""
+        calls = []
+        fetcher = SnapshotFetcher(
+            self.store, self.keys(), run_in_pool=lambda f: calls.append(f) or at_once(f)
+        )
+        name = self.snapshot.relative_to(self.root / "store").with_suffix("")
+        backup = result(fetcher.named(str(name)))
+        self.assertEqual((backup.signed, len(calls)), (True, 1))
 
     def test_drilled(self) -> None:
         """The mark of e2d 1.2 does not break the passphrase's signature."""
