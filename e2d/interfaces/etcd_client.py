@@ -274,6 +274,11 @@ class IEtcdClient(Interface):
     async def get(key: bytes) -> KeyValue | None:
         """A linearizable read of one key."""
 
+    async def get_many(
+        keys: Sequence[bytes], revision: Revision | None
+    ) -> Sequence[KeyValue | None]:
+        """A linearizable read of as many keys as a transaction may have."""
+
     async def get_serializable(key: bytes) -> KeyValue | None:
         """
         Read a key from the connected etcd member alone. The value may be stale, but the

@@ -23,6 +23,7 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import (
+    AsyncIterator,
     Awaitable,
     Callable,
     Container,
@@ -32,6 +33,7 @@ from collections.abc import (
 )
 from contextlib import suppress
 from enum import StrEnum
+from functools import partial
 from itertools import chain
 from math import inf
 
@@ -56,11 +58,12 @@ from e2d.interfaces import (
     KeyValue,
     Put,
 )
-from e2d.model import LeaseID
+from e2d.model import LeaseID, Revision
 from e2d.support.services import for_each
 from e2d.undo.comparison import Comparison, Difference, Kind
 from e2d.undo.kubernetes.envelope import is_marked, was_marked_since
 from e2d.undo.kubernetes.keys import ROOTS
+from e2d.undo.sources import PAGE_KEYS
 from e2d.undo.temporary_files import UndoError
 
 MAX_OPERATIONS = 128
@@ -443,6 +446,7 @@ class Writer:
     done: Tally = field(factory=Tally, init=False)
     revision: int = field(default=0, init=False)
     _operations: int = field(default=MAX_OPERATIONS, init=False)
+    _reads: int = field(default=PAGE_KEYS, init=False)
 
     async def run(self, plan: UndoPlan, progress: Callable[[int], None]) -> None:
         """
@@ -530,6 +534,25 @@ class Writer:
     async def get(self, key: bytes) -> KeyValue | None:
         """Read a key, with retries."""
         return await self.retried(lambda: self._client.get(key))
+
+    async def read(
+        self, keys: Sequence[bytes], revision: Revision | None = None
+    ) -> AsyncIterator[tuple[bytes, KeyValue | None]]:
+        """Yield each key with what it holds now, or held at a revision."""
+        done = 0
+        while part := keys[done : done + self._reads]:
+            try:
+                found = await self.retried(
+                    partial(self._client.get_many, part, revision)
+                )
+            except EtcdRefused:  # too many for etcd, or too large for one answer
+                if len(part) == 1:
+                    raise
+                self._reads = len(part) // 2
+            else:
+                done += len(part)
+                for pair in zip(part, found, strict=True):
+                    yield pair
 
     async def retried[T](self, request: Callable[[], Awaitable[T]]) -> T:
         """Repeat a request for some time while etcd is unavailable."""

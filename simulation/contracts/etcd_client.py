@@ -56,6 +56,18 @@ class EtcdClientContract(EtcdKeysContract):
         self.assertEqual(len(member.peer_urls), 1)
         self.assertEqual(tuple(await self.client.members_serializable()), (member,))
 
+    @driven
+    async def test_get_many(self) -> None:
+        """Each key gets its own answer, also at an earlier revision."""
+        keys = [self.below + name for name in (b"b", b"missing", b"a")]
+        earlier = await self.client.put(keys[0], b"old", None)
+        old = await self.client.get(keys[0])
+        for key in keys[::2]:
+            await self.client.put(key, key, None)
+        present = [await self.client.get(key) for key in keys]
+        self.assertEqual(await self.client.get_many(keys, None), present)
+        self.assertEqual(await self.client.get_many(keys, earlier), [old, None, None])
+
     # -- maintenance ----------------------------------------------------------------
 
     @driven

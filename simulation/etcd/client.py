@@ -222,6 +222,15 @@ class FakeEtcdClient:
         self._node.replica.must_be_sound()
         return self._node.replica.store.get(key)
 
+    async def get_many(
+        self, keys: Sequence[bytes], revision: Revision | None
+    ) -> Sequence[KeyValue | None]:
+        """With quorum."""
+        await self._with_quorum()
+        self._node.replica.must_be_sound()
+        pages = (self._node.replica.store.page(key, b"", 1, revision) for key in keys)
+        return [page.items[0] if page.items else None for page in pages]
+
     async def get_serializable(self, key: bytes) -> KeyValue | None:
         """As this member sees it."""
         await self._answering()

@@ -66,7 +66,7 @@ class Story:
         self.order, self.writing = code
         self.random, self.clock = Random(seed), Clock()
         self.client, _ = one_etcd(self.clock, self.random)
-        self.get = self.client.get
+        self.get, self.get_many = self.client.get, self.client.get_many
         self.mistake = MISTAKES[seed % len(MISTAKES)]
         self.operations = self.random.choice([2, 3, 128])
         self.uids = (f"new-{number}" for number in count())

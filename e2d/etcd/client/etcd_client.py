@@ -351,6 +351,16 @@ class EtcdClient:
         """Read a key linearizably; None if it does not exist."""
         return await self._get({"key": key})
 
+    async def get_many(
+        self, keys: Sequence[bytes], revision: Revision | None
+    ) -> Sequence[KeyValue | None]:
+        """Read keys in one transaction, at a revision or else the newest."""
+        at = revision or 0
+        reads = [{"request_range": {"key": key, "revision": at}} for key in keys]
+        reply = await self.call(methods.TXN, {"success": reads})
+        found = (answer.response_range.kvs for answer in reply.responses)
+        return [key_value_of(items[0]) if items else None for items in found]
+
     async def get_serializable(self, key: bytes) -> KeyValue | None:
         """Read a key without asking a quorum; None if it does not exist."""
         return await self._get({"key": key, "serializable": True})

@@ -15,14 +15,12 @@ never holds, to learn whether etcd would refuse its size.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Container, Iterable, Iterator, Sequence
-from itertools import batched
+from collections.abc import Container, Iterable, Iterator
 
 from attrs import define, evolve, field
 
 from e2d.cluster.maintenance.prefixes import escape_key
 from e2d.interfaces import KeyValue
-from e2d.support.services import for_each
 from e2d.undo.comparison import Comparison, Difference
 from e2d.undo.kubernetes.envelope import (
     Envelope,
@@ -45,7 +43,6 @@ from e2d.undo.putting_back import (
 from e2d.undo.temporary_files import UndoError
 
 _ATTEMPTS = 10
-READS_AT_ONCE = 16
 
 _EMPTY_REVISION = 1
 """The revision of an empty etcd, at which no key was written."""
@@ -91,20 +88,6 @@ class Transactions:
         return sum(
             2 * len(key) + len(self.planned(key).was or b"") for key in group.keys
         )
-
-    async def read(
-        self, keys: Sequence[bytes]
-    ) -> AsyncIterator[tuple[bytes, KeyValue | None]]:
-        """Yield each key with what it holds now."""
-        found: dict[bytes, KeyValue | None] = {}
-
-        async def get(key: bytes) -> None:
-            found[key] = await self._writer.get(key)
-
-        for part in batched(keys, MAX_OPERATIONS):
-            await for_each(part, get, READS_AT_ONCE)
-            for key in part:
-                yield key, found.pop(key)
 
     def batches(self, groups: Iterable[Group]) -> Iterator[list[Group]]:
         """Pack groups into transactions, in their order."""
@@ -158,7 +141,7 @@ class Transactions:
         """Delete the objects of a late group, which `write` puts back."""
         for part in self._parts([group]):
             for _ in range(_ATTEMPTS):
-                now = {key: item async for key, item in self.read(part.keys)}
+                now = {key: item async for key, item in self._writer.read(part.keys)}
                 if not all(self._is_expected(*pair) for pair in now.items()):
                     self.record(Fate.RACED, group.keys)
                     return
@@ -197,7 +180,7 @@ class Transactions:
         self, groups: list[Group]
     ) -> tuple[list[Group], list[Difference]]:
         """The groups without a conflict, and the writes that they need now."""
-        now = {key: item async for key, item in self.read(_keys(groups))}
+        now = {key: item async for key, item in self._writer.read(_keys(groups))}
         ready = []
         changes = []
         for group in groups:

@@ -27,7 +27,7 @@ from e2d.undo.kubernetes.envelope import (
 from e2d.undo.kubernetes.keys import JOBS, PODS, WORKLOADS
 from e2d.undo.kubernetes.order import Group, Order, Rank, uses_of
 from e2d.undo.kubernetes.outcomes import Outcomes
-from e2d.undo.kubernetes.transactions import READS_AT_ONCE, Transactions
+from e2d.undo.kubernetes.transactions import Transactions
 from e2d.undo.later_deletes import LaterDeletes
 from e2d.undo.past import Past
 from e2d.undo.putting_back import Fate, Writer
@@ -49,6 +49,8 @@ A pod with the same UID would get their exit status. They are collected every mi
 """
 
 MAX_WAIT_SECONDS = 3600
+
+_GROUPS_AT_ONCE = 16
 
 _PASSES = 12
 """How often a deletion that is in progress is undone again."""
@@ -85,20 +87,16 @@ class ObjectWriter:
 
     async def prepare(self, past: Past, backups: Backups | None) -> None:
         """Read the guarded objects, and the outcomes of Jobs, before the preview."""
-        cluster = self._cluster
+        began = Revision(self._cluster.revision)
         work = set(self.order.work)
-
-        async def save(key: bytes) -> None:
-            page = await cluster.client.page(key, b"", 1, Revision(cluster.revision))
-            item = page.items[0] if page.items else await self._writer.get(key)
+        async for key, seen in self._writer.read(sorted(self.order.guarded), began):
+            item = seen or await self._writer.get(key)
             now = [item] if item else []
             value = item.value if item else None
             if key in work:  # the deletion may have made it fail
                 value = self._objects.past_value(key) or value
             self._transactions.saved.add_past([(key, 0, 0, value)])
             self._transactions.saved.add_range((), now)
-
-        await for_each(self.order.guarded, save, READS_AT_ONCE)
         # The preview must not say that these were changed, and are left.
         late = {key for group in self._late for key in group.keys} & self.order.guarded
         same = {
@@ -196,7 +194,7 @@ class ObjectWriter:
         if not put:
             return
         await self._settle()
-        async for key, item in transactions.read(sorted(put)):
+        async for key, item in self._writer.read(sorted(put)):
             revision = transactions.revisions.get(key, self._cluster.revision)
             if self._is_lost(key, item, revision):
                 transactions.record(Fate.LOST, [key])
@@ -243,7 +241,7 @@ class ObjectWriter:
             keys = (key for key in now if objects.place(key).resource in resources)
             await self._transactions.delete(evolve(group, keys=tuple(keys)))
 
-        await for_each(self._late, end, READS_AT_ONCE)
+        await for_each(self._late, end, _GROUPS_AT_ONCE)
 
     async def _write_late(self) -> list[Group]:
         """Write groups as their pods stop; return those of pods that run once."""

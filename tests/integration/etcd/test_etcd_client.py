@@ -204,6 +204,8 @@ class AuthContract(PlainContract):
         nobody = self.connect(etcds.nodes[0], _files(etcds, "nobody"))
         code, _ = await self.refusal_of(nobody.put(b"by-certificate", b"", None))
         self.assertEqual(code, "PERMISSION_DENIED")
+        code, _ = await self.refusal_of(nobody.get_many([b"by-certificate"], None))
+        self.assertEqual(code, "PERMISSION_DENIED")
         with self.assertRaises(EtcdRefused):
             await nobody.changes(1, 1, self.fail)
 

@@ -15,6 +15,7 @@ from tests.harness.nodes.daemon import E2D
 from tests.harness.snapshots.undoing import UndoCase, numbered
 from tests.harness.watching import until
 from tests.options import long
+from tests.undo.documents import stored
 
 
 class StallingTunnel(Tunnel):
@@ -149,6 +150,25 @@ class FaultTests(UndoCase):
         self.assertEqual(self.content(b"/k/"), past)
         self.restart_with(extraArgs={})
         self.assertEqual(self.told(*words, "--yes")["counts"]["put_back"], 2)
+
+    @long
+    def test_limits_of_reads(self, etcd) -> None:
+        """Objects are read in fewer at once, if they are too many or too large."""
+        self.begin_without_store(etcd)
+        maps = {
+            b"/registry/configmaps/shop/%02d" % number: stored(
+                "ConfigMap", str(number), spec="x" * (900_000 if number < 16 else 1)
+            )
+            for number in range(70)
+        }
+        maps[b"/registry/namespaces/shop"] = stored("Namespace", "shop")
+        for key, value in maps.items():
+            revision = self.write({key: value})
+        self.delete(b"/registry/")
+        self.restart_with(extraArgs={"max-txn-ops": "20"})
+        words = ("restore", "--namespace=shop", f"--revision={revision}", "--yes")
+        self.assertEqual(self.told(*words)["counts"]["put_back"], len(maps))
+        self.assertEqual(self.content(b"/registry/"), maps)
 
     @long
     def test_quota(self, etcd) -> None:
