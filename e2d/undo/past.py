@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from datetime import datetime
+from itertools import islice
 
 from attrs import evolve, frozen
 
 from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.archive.history import Point
 from e2d.archive.rows import Selection, key_in
-from e2d.interfaces import EtcdRefused, StoreError
+from e2d.interfaces import EtcdError, EtcdRefused, StoreError
 from e2d.model import LeaseID
 from e2d.model.changes import Change
 from e2d.rpc.errors import is_compacted
@@ -21,6 +23,9 @@ from e2d.undo.sources import Backups, ServingCluster
 from e2d.undo.temporary_files import UndoError
 
 _LEASES_AT_ONCE = 16
+
+_FEW_LEASES = 100
+"""So many leases are not worth a list of all, which may have a million."""
 
 
 @frozen
@@ -151,8 +156,22 @@ class Comparer(StoredPast):
             # A fetch takes long, and a member that was cut off since would not say so.
             await self._cluster.client.revision()
             await self._cluster.read(self._selection, None, self._comparison.add_range)
-        await for_each(self._comparison.leases(), self._check_lease, _LEASES_AT_ONCE)
+        await self._check_leases()
         return evolve(past, is_own=past.generation == self._cluster.generation)
+
+    async def _check_leases(self) -> None:
+        """Note which leases of the keys that differ have ended."""
+        client = self._cluster.client
+        leases = self._comparison.leases
+        if any(islice(leases(), _FEW_LEASES, None)):
+            with suppress(EtcdError):  # the list may be denied, or too long
+                await client.revision()  # the list is not linearizable
+                living = set(await client.leases())
+                for lease in leases():
+                    if lease not in living:
+                        self._comparison.note_gone(lease)
+                return
+        await for_each(leases(), self._check_lease, _LEASES_AT_ONCE)
 
     async def _check_lease(self, lease: int) -> None:
         if await self._cluster.client.granted_ttl(LeaseID(lease)) <= 0:

@@ -240,6 +240,21 @@ class SourceTests(UndoCase):
         self.assertEqual(self.content(b"/k/"), {b"/k/plain": b""})
 
     @long
+    def test_many_leases(self, etcd) -> None:
+        """One list tells which have ended. An ID may be negative."""
+        self.begin_without_store(etcd)
+        for lease in (*range(-60, 0), *range(1, 61)):
+            self.gateway.call("/v3/lease/grant", TTL=900, ID=lease)
+            written = self.write({b"/k/%d." % lease: b"1"}, lease)
+        self.delete(b"/k/")
+        for lease in (-7, 7):
+            self.gateway.call("/v3/lease/revoke", ID=lease)
+        found = self.told("diff", PREFIX, f"--revision={written}")["keys"]
+        self.assertEqual(
+            [e["key"] for e in found if e["lease_gone"]], ["/k/-7.", "/k/7."]
+        )
+
+    @long
     def test_secured(self, etcd) -> None:
         """On S3 with TLS, users and encryption; also if the key is kept elsewhere."""
         cluster, nodes = self.secured(etcd)
