@@ -98,15 +98,19 @@ class EnvelopeTests(SynchronousTestCase):
             self.assertEqual(read_envelope(value), expected)
 
     @given(
-        st.sampled_from([*BEFORE.values(), as_json(document("a", "b"))]),
+        st.sampled_from(
+            [*BEFORE.values(), *MARKED.values(), as_json(document("a", "b"))]
+        ),
         st.integers(0, 400),
         st.binary(max_size=9),
         st.integers(0, 2000),
     )
     def test_damaged(self, value, at, other, cut) -> None:
         """No value raises, or gives a kind that could upset a terminal."""
-        found = read_envelope(value[:at] + other + value[at + cut :])
+        damaged = value[:at] + other + value[at + cut :]
+        found = read_envelope(damaged)
         self.assertTrue(found is None or found.kind.isprintable())
+        self.assertEqual(is_marked(damaged), bool(found and found.is_marked))
 
     def test_bounds(self) -> None:
         """Size, depth, and lengths that are not true."""

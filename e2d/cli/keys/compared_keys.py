@@ -170,7 +170,7 @@ class ComparedKeys:
     ) -> None:
         selection = self.selection
         self._scope = scope = _covering(selection, cluster)
-        self.comparison = objects = Objects(cluster)
+        self.comparison = objects = Objects(cluster, decodes=self._looks_around)
         self.past = await self._session.compare(scope, wanted, generation, objects)
         objects.complete()
         self.existed = any(map(selection.has, objects.then)) or (

@@ -9,6 +9,8 @@ The numbers of fields are from ``generated.proto`` in apimachinery's ``pkg/runti
 from __future__ import annotations
 
 import json
+from contextlib import suppress
+from functools import lru_cache
 from itertools import chain
 from operator import attrgetter
 from typing import Any, NamedTuple
@@ -51,6 +53,9 @@ _METADATA: _Fields = {
     14: ("finalizers", [str]),
     17: ("managedFields", [_MANAGER]),
 }
+_MARK: _Fields = {2: ("", {1: ("", {9: _METADATA[9]})})}
+"""Only the ``deletionTimestamp`` of a stored object."""
+
 _POLICY = "persistentVolumeReclaimPolicy"
 _MOUNTED = "persistentVolumeClaim"
 _SPECS: dict[str, _Fields] = {
@@ -237,6 +242,7 @@ class Envelope(NamedTuple):
         return bound[0] if bound else None
 
 
+@lru_cache(maxsize=4)  # several checks in a row look at the same past and present value
 def read_envelope(value: bytes | None) -> Envelope | None:
     """Parse a Kubernetes object's metadata; None if absent, encrypted or malformed."""
     if value is None or len(value) > MAX_BYTES:
@@ -272,10 +278,17 @@ def is_marked(value: bytes | None) -> bool:
     Whether an etcd value is known to hold a Kubernetes object that is marked for
     deletion.
     """
-    if not value or not (value.startswith(PROTOBUF) or b"deletionTimestamp" in value):
-        return False  # much cheaper than to read it
-    envelope = read_envelope(value)
+    envelope = read_envelope(value) if value and _may_be_marked(value) else None
     return envelope is not None and envelope.is_marked
+
+
+def _may_be_marked(value: bytes) -> bool:
+    """Look for a ``deletionTimestamp``, which is much cheaper than to read it all."""
+    if not value.startswith(PROTOBUF):
+        return b"deletionTimestamp" in value
+    with suppress(BboltError, TypeError):  # then `read_envelope` decides
+        return len(value) <= MAX_BYTES and bool(_decode(value[len(PROTOBUF) :], _MARK))
+    return True
 
 
 def was_marked_since(was: bytes | None, now: bytes | None) -> bool:

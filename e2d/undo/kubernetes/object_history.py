@@ -36,9 +36,8 @@ CREATE TABLE writes (key BLOB, revision INTEGER, source INTEGER, version INTEGER
     created INTEGER, {", ".join(State._fields)}, PRIMARY KEY (key, revision)
 ) WITHOUT ROWID
 """
-_ADD = (
-    f"INSERT OR IGNORE INTO writes VALUES (?, ?, ?, ?, ?{', ?' * len(State._fields)})"  # noqa: S608 - constants
-)
+_ADD = f"INSERT INTO writes VALUES (?, ?, ?, ?, ?{', ?' * len(State._fields)})"  # noqa: S608 - constants
+_HAS = "SELECT 1 FROM writes WHERE key = ? AND revision = ?"
 _WRITES = f"""
 SELECT key, revision, {TIMES}, version, created, {", ".join(State._fields)}
 FROM writes AS c WHERE revision > ? OR revision = 0 ORDER BY key, revision
@@ -111,6 +110,8 @@ class ObjectHistory(KeyHistory):
 
         Revision 0 stands for the key's state before the first recorded write.
         """
+        if any(self._database.execute(_HAS, (key, revision))):
+            return  # another source had it too
         state = (
             [None] * len(State._fields) if value is None else self._state(key, value)
         )

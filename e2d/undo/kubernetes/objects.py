@@ -21,15 +21,17 @@ class Objects(Comparison):
     A comparison of past and present etcd keys that also keeps the metadata of all
     Kubernetes objects, changed or not.
 
+    :param decodes: whether the metadata is needed. If not, it is None for all.
     :ivar then: the past metadata by key; None for a value that cannot be decoded.
     :ivar now: likewise, the present metadata.
     :ivar modified: the revision of each present object.
     :ivar recreated: the keys that now hold another object.
     """
 
-    def __init__(self, cluster: Kubernetes) -> None:
+    def __init__(self, cluster: Kubernetes, *, decodes: bool = True) -> None:
         super().__init__()
         self.cluster = cluster
+        self._decodes = decodes
         self.then: dict[bytes, Envelope | None] = {}
         self.now: dict[bytes, Envelope | None] = {}
         self.recreated: set[bytes] = set()
@@ -48,7 +50,7 @@ class Objects(Comparison):
         self._growth.add(len(now), len(now) * _METADATA_BYTES)
         for item in now:
             if self.cluster.place(item.key):
-                self.now[item.key] = _read(item.value)
+                self.now[item.key] = self._read(item.value)
                 self._created[item.key] = item.create_revision
                 self.modified[item.key] = item.mod_revision
 
@@ -68,7 +70,7 @@ class Objects(Comparison):
         for old in self.as_written():
             self._growth.add(1, _METADATA_BYTES)
             if self.cluster.place(old.key):
-                self.then[old.key] = _read(old.was)
+                self.then[old.key] = self._read(old.was)
                 if old.now is not None:
                     self._compare(old.key, old.written)
         for key, envelope in [*self.now.items(), *self.then.items()]:
@@ -77,6 +79,10 @@ class Objects(Comparison):
                 self._unread.setdefault((namespace, name), []).append(key)
             else:
                 self._by_uid[envelope.uid] = key
+
+    def _read(self, value: bytes | None) -> Envelope | None:
+        envelope = read_envelope(value) if self._decodes else None
+        return envelope and envelope._replace(managers=())  # they take most memory
 
     def _compare(self, key: bytes, written: int) -> None:
         old = self.then[key]
@@ -148,8 +154,3 @@ class Objects(Comparison):
         """
         claim = old.erased_with if (old := self.then[key]) else None
         return claim is not None and self.target(key, claim) not in self.then
-
-
-def _read(value: bytes | None) -> Envelope | None:
-    envelope = read_envelope(value)
-    return envelope and envelope._replace(managers=())  # they would take most memory
