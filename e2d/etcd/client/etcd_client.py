@@ -79,6 +79,13 @@ from e2d.support.deadlines import TimedOut, within
 
 _MAX_PAGE = 10_000
 
+_FRAGILE_READS = {f"3.5.{patch}" for patch in range(7)}
+"""
+The releases that may crash if a transaction of reads is cancelled, as by Ctrl-C.
+
+etcd's issues 14110 and 14891.
+"""
+
 _AUTH_REVISION = b"etcd_debugging_auth_revision"
 
 
@@ -355,6 +362,9 @@ class EtcdClient:
         self, keys: Sequence[bytes], revision: Revision | None
     ) -> Sequence[KeyValue | None]:
         """Read keys in one transaction, at a revision or else the newest."""
+        if (await self.status()).version in _FRAGILE_READS:
+            pages = [await self.page(key, b"", 1, revision) for key in keys]
+            return [page.items[0] if page.items else None for page in pages]
         at = revision or 0
         reads = [{"request_range": {"key": key, "revision": at}} for key in keys]
         reply = await self.call(methods.TXN, {"success": reads})

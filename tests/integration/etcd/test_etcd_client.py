@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import gc
 from functools import partial
 
@@ -11,11 +12,13 @@ from twisted.internet.task import deferLater
 from twisted.python.threadpool import ThreadPool
 
 from e2d.archive.rows import split_row
+from e2d.etcd.client import etcd_client
 from e2d.etcd.client.connection import Timeouts
 from e2d.etcd.client.etcd_client import EtcdClient
 from e2d.etcd.client.session import Login
 from e2d.etcd.client.tls import ClientTLS
-from e2d.interfaces import EtcdRefused, EtcdUnavailable
+from e2d.interfaces import EtcdDenied, EtcdRefused, EtcdUnavailable
+from e2d.rpc import methods
 from e2d.rpc.channel import GrpcChannel
 from simulation.contracts.driving import driven
 from simulation.contracts.etcd_client import EtcdClientContract
@@ -208,6 +211,26 @@ class AuthContract(PlainContract):
         self.assertEqual(code, "PERMISSION_DENIED")
         with self.assertRaises(EtcdRefused):
             await nobody.changes(1, 1, self.fail)
+
+    @driven
+    async def test_leases_of_others(self) -> None:
+        """Newer etcds deny their list, but each tells any user whether one lives."""
+        lease = await self.client.grant_lease(900)
+        await self.client.put(b"leased", b"", lease)
+        etcds = _with_auth(self.line)
+        nobody = self.connect(etcds.nodes[0], _files(etcds, "nobody"))
+        with contextlib.suppress(EtcdDenied):
+            self.assertIn(lease, await nobody.leases())
+        self.assertEqual(await nobody.granted_ttl(lease), 900)
+        await self.client.revoke_lease(lease)
+
+    @driven
+    async def test_fragile_reads(self) -> None:
+        """A release that may crash gets no transaction, and gives the same answers."""
+        version = (await self.client.status()).version
+        self.patch(etcd_client, "_FRAGILE_READS", {version})
+        self.patch(methods, "TXN", None)
+        await self.test_get_many()
 
     @driven
     async def test_users_beside_the_watch(self) -> None:
