@@ -8,6 +8,7 @@ from base64 import b64decode
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from attrs import evolve
 from etcd3 import etcdrpc
 
 from growth_parts import live
@@ -64,9 +65,16 @@ def with_objects(size: int, options: Options) -> Iterator[Site]:
         shop.append(b"/registry/namespaces/shop")
         site.send(map(deletion, others + shop))
         site.facts |= {"gone": len(others + shop), "shop": len(shop)}
-        site.facts["stored"] = sum(b"/pods/" not in key for key in shop)
+        stored = [(key, pairs[key]) for key in shop if b"/pods/" not in key]
+        site.facts |= {"stored": len(stored), "pairs": stored}
         site.facts["last"] = site.settle()
         yield site
+
+
+def get_and_put(site: Site) -> None:
+    """The peer of a restore of ``shop``, which has to write as well as read."""
+    site.shell(GET)
+    site.put(site.facts["pairs"])
 
 
 UNDO = "e2d keys restore"
@@ -88,10 +96,13 @@ CASES = [
         "back [1-9]",
         GET,
     ),
-    command(
-        "keys restore --namespace=shop --revision={recent} --yes",
-        "back {stored:,} ",
-        GET,
+    evolve(
+        command(
+            "keys restore --namespace=shop --revision={recent} --yes",
+            "back {stored:,} ",
+        ),
+        peer=get_and_put,
+        peer_name="etcdctl, plain puts",
     ),
     command("keys restore --kubernetes --revision={old} --yes", "back [1-9]", GET),
     command("snapshot restore full --dry-run", "will restore", live.STATUS),

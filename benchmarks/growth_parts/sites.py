@@ -80,7 +80,7 @@ class Site:
     size: int
     setup: Setup
     options: Options
-    facts: dict[str, object] = field(factory=dict)
+    facts: dict[str, Any] = field(factory=dict)
 
     def servers(self) -> list[int]:
         """The node and its etcd. SeaweedFS does not count."""
