@@ -2,6 +2,7 @@
 
 import json
 import shutil
+from base64 import b64decode
 from datetime import UTC, datetime, timedelta
 
 from e2d.archive.change_log import LogName
@@ -251,7 +252,8 @@ class SourceTests(UndoCase):
             self.gateway.call("/v3/lease/revoke", ID=lease)
         found = self.told("diff", PREFIX, f"--revision={written}")["keys"]
         self.assertEqual(
-            [e["key"] for e in found if e["lease_gone"]], ["/k/-7.", "/k/7."]
+            [b64decode(e["key"]) for e in found if e["lease_gone"]],
+            [b"/k/-7.", b"/k/7."],
         )
 
     @long
