@@ -16,6 +16,8 @@ Twisted would answer all requests that have arrived before the reactor does anyt
 else. So a listener starts only one answer in each iteration of the reactor, in the
 order of the requests. A connection is not read while its request is pending or its
 answers pile up: further requests stay in the kernel, and slow their sender down.
+Only a command can take long. Its connection is read, so that a client that gives up
+frees its place.
 """
 
 from __future__ import annotations
@@ -105,6 +107,9 @@ class BoundedRequest(Request):
         self.channel.callLater(0, turns.release)
         self.path = _path_of(self.path)
         super().process()
+        if self.method == b"POST" and not self.finished:  # see Note [Taking turns]
+            transport: Any = self.channel.transport
+            transport.resumeProducing()
 
 
 class BoundedChannel(HTTPChannel):

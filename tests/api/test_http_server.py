@@ -415,6 +415,12 @@ class BoundedConnectionsTests(SynchronousTestCase):
         self.stopped.callback(None)
         self.assertIsNotNone(self.factory.buildProtocol(address))
 
+    def test_giving_up_is_seen(self) -> None:
+        """A client that waits for a command is read, or its leaving would be missed."""
+        connection = self.connect()
+        connection.send(RESTART)
+        self.assertEqual(connection.transport.producerState, "producing")
+
     def test_close_all(self) -> None:
         """All connections are broken off, and their timers with them."""
         connection = self.connect()

@@ -41,8 +41,6 @@ class TableState:
         created or migrated.
     :ivar last_id: the greatest automatic primary key that this connection has stored,
         and when.
-    :ivar counted_in_vain: how many keys a query last had etcd count in vain; see
-        Note [Two indexes].
     """
 
     client: Client
@@ -51,7 +49,6 @@ class TableState:
     version: int
     encryption_keys: Sequence[bytes] = field(repr=False)
     last_id: tuple[int, Seen] = field(default=(0, Seen()), init=False)
-    counted_in_vain: int = field(default=0, init=False)
     _restores: int = field(default=0, init=False)
     _layout: Layout | None = field(default=None, init=False)
     _was_stored: bool = field(default=False, init=False)
