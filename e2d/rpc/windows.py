@@ -14,6 +14,8 @@ no key. The first request counts the whole prefix, since no key is known yet.
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 from attrs import define
 
 RANGE_KEYS = 4000
@@ -65,6 +67,15 @@ class Window:
         self._empty = 0 if keys else self._empty + 1
         if keys < most // 4:
             self.bits = min(self.bits + 2 + self._empty // 16, _ALL_BITS)
+
+
+def surroundings(first: bytes, last: bytes) -> Iterator[tuple[bytes, bytes]]:
+    """A few ranges around two keys, each a digit wider than the one before."""
+    low, high = _as_number(first), _as_number(last)
+    for digits in range(4):
+        margin = (high - low) << 8 * digits
+        end = min(high + margin, (1 << _ALL_BITS) - 1)
+        yield _as_key(max(0, low - margin)), _as_key(end)
 
 
 def _as_number(key: bytes) -> int:

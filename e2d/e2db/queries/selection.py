@@ -10,8 +10,14 @@ order has not far more keys up to there, it is read and filtered, for a fraction
 the sort would cost. Rows that are still missing then come from the sort. The positions
 in cursors, and the conflicts of a transaction, are always those of the sort.
 
-Even counting a large index can cost more than the sort. So a connection remembers such
-a count, and sorts matches that are far fewer. The number fades, since tables change.
+Even counting a large index can cost more than the sort. So the count begins around the
+keys of that first page, spreads out, and ends once it is too high.
+
+Note [Hints]
+------------
+A cursor passes on the bits of a `Window` and the number of matches. They save the next
+page from counting, and can't change its rows. They are written so that the position
+stays between its row and any next one, so a reader of 1.6 need not know of them.
 """
 
 from __future__ import annotations
@@ -28,7 +34,15 @@ from typing import NamedTuple
 from attrs import define, field
 
 from e2d.e2db.errors import CorruptData, UsageError
-from e2d.e2db.kv.ranges import END, Ranges, contains, intersection, request_for, union
+from e2d.e2db.kv.ranges import (
+    END,
+    Ranges,
+    complement,
+    contains,
+    intersection,
+    request_for,
+    union,
+)
 from e2d.e2db.kv.scan import FIRST_PAGE_KEYS, DescendingScan, Scan
 from e2d.e2db.kv.stm import Entry
 from e2d.e2db.models.ordering import TERMINATOR
@@ -36,7 +50,7 @@ from e2d.e2db.models.values import Value
 from e2d.e2db.queries.conditions import All, Order
 from e2d.e2db.queries.planning import Access, Rank, access_in_order, choose_access
 from e2d.e2db.tables.rows import Rows
-from e2d.rpc.windows import Window
+from e2d.rpc.windows import Window, surroundings
 
 type Batch = Sequence[tuple[Entry, Value]]
 """A batch of query results, as pairs of an etcd entry and the row found by it."""
@@ -53,11 +67,11 @@ _SORT_OVERHEAD_BYTES = 300
 _FEW_MATCHES = 1000
 """Sorting this many rows costs no more than the requests that try another index."""
 
-_COUNTED_KEYS_PER_ROW = 32
-"""Etcd counts more keys than this in the time that e2db needs to sort one row."""
-
-_COUNTS_UP, _COUNTS_DOWN = 2, 8
-"""About how often each key of a range is counted before the range's first page."""
+_KEYS_PER_MATCH, _KEYS_PER_MATCH_IN_PAGES = 6, 16
+"""
+The most keys for each match with which the index of the order is tried. Etcd counts
+them several times. After a cursor this also pays for the pages that follow.
+"""
 
 _TRIED_FRACTION = 4
 """The index of the order gets one part in this many of the cost of a sort."""
@@ -65,11 +79,8 @@ _TRIED_FRACTION = 4
 _BYTES_PER_ROW = 256
 """In that cost, each this many bytes of a row count as another row."""
 
-_CURSOR = re.compile(r"([^.]*)(?:\.(\d{1,4})\.(\d{1,9}))?")
-"""
-A position, perhaps with the bits of a `Window` and the number of matches. These two
-save the next page from counting, and can't change its rows.
-"""
+_HINTS = re.compile(rb'"(\d{1,4})\.(\d{1,9})\Z')
+"""See Note [Hints]. The quotation mark is in no key, and just below `TERMINATOR`."""
 
 _MAX_HINTED_PAGES = 256
 """The most pages of matches that a cursor is believed, since it may be forged."""
@@ -206,12 +217,14 @@ class Selection:
             if self._sorts
             else entry.key.removeprefix(self._layout.keys.prefix)
         )
+        if self._window.is_narrowed or self._matches:  # see Note [Hints]
+            if self._descending and not self._sorts:
+                position = position.removesuffix(TERMINATOR)
+            position += b'"%d.%d' % (self._window.bits, self._matches)
         cipher = self._layout.cipher
         check = self._cursor_check()
         packed = check + position if cipher is None else cipher.encrypt(position, check)
-        hints = f".{self._window.bits}.{self._matches}"
-        text = urlsafe_b64encode(packed).decode().rstrip("=")
-        return text + hints if self._window.is_narrowed or self._matches else text
+        return urlsafe_b64encode(packed).decode().rstrip("=")
 
     async def _count_keys(self, ranges: Ranges) -> int:
         stm = self._rows.stm
@@ -251,15 +264,16 @@ class Selection:
 
     def _resume(self, cursor: str) -> bytes:
         """Take over a cursor's hints, and return its position."""
+        position = self._position_in(cursor)
+        if hints := _HINTS.search(position):
+            self._window = Window(int(hints[1]))
+            self._matches = min(int(hints[2]), _MAX_HINTED_PAGES * (self._wanted or 0))
+        return position
+
+    def _position_in(self, cursor: str) -> bytes:
         cipher = self._layout.cipher
         check = self._cursor_check()
         with suppress(ValueError, TypeError):
-            if parts := _CURSOR.fullmatch(cursor):
-                cursor = parts[1]
-                if parts[2]:
-                    self._window = Window(int(parts[2]))
-                    most = _MAX_HINTED_PAGES * (self._wanted or 0)
-                    self._matches = min(int(parts[3]), most)
             packed = b64decode(cursor + "=" * (-len(cursor) % 4), b"-_", validate=True)
             if cipher is not None:
                 return cipher.decrypt(packed, check)
@@ -334,46 +348,46 @@ class Selection:
         wanted = self._wanted
         if not wanted or not (index := access_in_order(self._layout, condition, order)):
             return None
-        start = self._key_at(index, after)
+        start = None if after is None else self._key_at(index, after)
         if self._matches:
             return self._between(index.ranges, start, None)
         sample = await matches.look_ahead()
         if matches.counted <= max(_FEW_MATCHES, _TRIED_FRACTION * wanted):
             return None
-        state = self._rows.state
-        affordable = _COUNTED_KEYS_PER_ROW * matches.counted
-        if state.counted_in_vain > affordable:
-            state.counted_in_vain -= matches.counted
-            return None
-        last = self._key_at(index, await self._bound(sample, wanted, after))
+        positions = await self._sorted_positions(sample)
+        keys = [self._key_at(index, position) for position in positions]
+        place = bisect_right(positions, after or b"") + wanted - 1
+        last = keys[place] if place < len(keys) else None
         ranges = self._between(index.ranges, start, last)
-        keys = await self._count_keys(ranges)
-        # Whoever follows a cursor wants more pages, which then need no counting.
-        times = _COUNTS_DOWN if self._descending and after is None else _COUNTS_UP
-        if times * keys > affordable:
-            state.counted_in_vain = keys
+        most = _KEYS_PER_MATCH if after is None else _KEYS_PER_MATCH_IN_PAGES
+        if await self._has_more_keys(ranges, most * matches.counted, keys):
             return None
         self._matches = matches.counted
         return ranges
 
-    async def _bound(
-        self, sample: Sequence[Entry], wanted: int, after: bytes | None
-    ) -> bytes | None:
-        """A position up to which some entries have enough rows, if they have."""
-        positions = sorted(
+    async def _sorted_positions(self, entries: Sequence[Entry]) -> list[bytes]:
+        return sorted(
             [
                 self._sort_position(*pair)
-                async for batch in self._rows_of(sample)
+                async for batch in self._rows_of(entries)
                 for pair in self._filter(batch)
             ]
         )
-        place = bisect_right(positions, after or b"") + wanted - 1
-        return positions[place] if place < len(positions) else None
 
-    def _key_at(self, access: Access, position: bytes | None) -> bytes | None:
+    async def _has_more_keys(
+        self, ranges: Ranges, most: int, near: Sequence[bytes]
+    ) -> bool:
+        """Whether ranges have over ``most`` keys. Those near some keys count first."""
+        for keys in surroundings(min(near), max(near)) if near else ():
+            part = union([keys])
+            most -= await self._count_keys(intersection(ranges, part))
+            if most < 0:
+                return True
+            ranges = intersection(ranges, complement(part))
+        return await self._count_keys(ranges) > most
+
+    def _key_at(self, access: Access, position: bytes) -> bytes:
         """The key that a position of the sort has in the index of the order."""
-        if position is None:
-            return None
         (indexed,) = access.fields
         if self._descending:
             position = position.translate(_INVERTED)

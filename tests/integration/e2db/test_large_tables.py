@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import sys
+from base64 import urlsafe_b64decode, urlsafe_b64encode
 from dataclasses import dataclass
 from functools import cache
+from inspect import getsource
 from itertools import product
 from operator import attrgetter
 from random import Random
+from subprocess import check_output
 from typing import Annotated
 
 from e2d import e2db
@@ -16,6 +20,7 @@ from e2d.e2db.queries import selection
 from e2d.rpc import methods
 from tests.harness.e2db.databases import PATIENCE, DatabaseTestCase, etcd_of
 from tests.harness.etcd.lines import newest, on_each_line
+from tests.harness.nodes.releases import PREVIOUS, old_source
 from tests.options import long
 
 ROWS = 12_000
@@ -133,7 +138,8 @@ class CostTests(WithQueue):
         jobs = self.open()
         query = jobs.where(jobs.state == "done").order_by(jobs.created)
         self.assertEqual(JOBS[:10], query.limit(10).all())
-        self.assertEqual((3, 138), (self.cost.calls, self.cost.returned))
+        self.assertEqual(138, self.cost.returned)
+        self.assertLess(self.cost.calls, 8)
         self.assertLess(self.cost.counted, ROWS)
 
     def test_early_matches_descending(self) -> None:
@@ -152,14 +158,13 @@ class CostTests(WithQueue):
         self.assertLess(self.cost.returned, 1.4 * 1200)
 
     def test_few_matches_of_many(self) -> None:
-        """A connection does not have a far larger index counted each time."""
+        """Etcd does not count a far larger index, even for a new connection."""
         self.patch(selection, "_FEW_MATCHES", 10)
-        jobs = self.open()
-        query = jobs.where(jobs.created > JOBS[-101].created).order_by(jobs.id)
-        query.first()
-        self.reset()
-        self.assertEqual(JOBS[-99], query.first())
-        self.assertEqual((1, 99), (self.cost.calls, self.cost.counted))
+        for rows, order in ((JOBS[-99:], "asc"), (JOBS[98::-1], "desc")):
+            jobs = self.open()
+            query = jobs.where(jobs.created.in_({job.created for job in rows}))
+            self.assertEqual(rows[0], query.order_by(getattr(jobs.id, order)()).first())
+            self.assertLess(self.cost.counted, ROWS / 4)
 
     def test_values_descending(self) -> None:
         """A list of values does not take a call for each."""
@@ -179,13 +184,55 @@ class CostTests(WithQueue):
         """A cursor's numbers may be missing, as in 1.6, or forged."""
         jobs = self.open()
         query = jobs.where(jobs.state == "new").order_by(jobs.created.desc())
-        position, *_ = query.page(1199).cursor.split(".")
-        for hints in ("", ".0.0", ".0.1", ".9999.999999999"):
+        position = urlsafe_b64decode(query.page(1199).cursor + "==")
+        for hints in (b"", b'"0.0', b'"0.1', b'"9999.999999999', b'"-1.1'):
             self.reset()
-            self.assertEqual([JOBS[10_800]], query.page(2, position + hints).rows)
+            cursor = urlsafe_b64encode(position + hints).decode()
+            self.assertEqual([JOBS[10_800]], query.page(2, cursor).rows)
             self.assertLess(self.cost.returned, 2 * 1200)
-        for hints in (".", ".1", ".-1.1", ".99999999.1"):
-            self.assertRaises(e2db.UsageError, query.page, 2, position + hints)
+
+
+_PAGES_OF_RELEASE = """
+import sys
+from dataclasses import dataclass
+from typing import Annotated
+from e2d import e2db
+{job}
+with e2db.connect(sys.argv[1], namespace="queue", timeout=60) as db:
+    jobs = db.table(Job)
+    for text, cursor in zip(sys.argv[2::2], sys.argv[3::2]):
+        page = eval(text).page(2, cursor)
+        print(*(job.id for job in page.rows), page.cursor)
+"""
+
+
+class UpgradeTests(WithQueue):
+    """An application is upgraded one process at a time."""
+
+    def test_cursors(self) -> None:
+        """The last release goes on from a cursor with hints, and hands back its own."""
+        jobs = self.open()
+        queries = {
+            f"jobs{where}.order_by(jobs.{name}.{order}())": rows[::step]
+            for where, name, rows in (
+                ("", "id", JOBS),
+                ("", "created", JOBS),
+                (".where(jobs.state == 'done')", "created", JOBS[:10_800]),
+            )
+            for order, step in (("asc", 1), ("desc", -1))
+        }
+        program = _PAGES_OF_RELEASE.format(job=getsource(Job))
+        command = [sys.executable, "-c", program, queue_on(newest())]
+        ours = [eval(text, {"jobs": jobs}) for text in queries]  # noqa: S307 - our own
+        for text, query in zip(queries, ours, strict=True):
+            cursor = query.page(100).cursor
+            self.assertIn(b'"', urlsafe_b64decode(cursor + "==")[6:], text)
+            command += [text, cursor]
+        lines = check_output(command, cwd=old_source(PREVIOUS), text=True).splitlines()
+        for line, query, rows in zip(lines, ours, queries.values(), strict=True):
+            *ids, cursor = line.split()
+            self.assertEqual([str(job.id) for job in rows[100:102]], ids)
+            self.assertEqual(rows[102:104], query.page(2, cursor).rows)
 
 
 @on_each_line
