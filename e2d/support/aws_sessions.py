@@ -15,6 +15,7 @@ from botocore.configprovider import ConfiguredEndpointProvider
 from botocore.httpsession import get_cert_path
 from botocore.session import Session
 
+from e2d.support.files import refuse_pipes
 from e2d.support.machine.host_cas import cas_in, host_cas
 from e2d.support.processes import BlockingProcess
 
@@ -22,6 +23,14 @@ PROCESS_SECONDS = 60.0
 """Seconds until a ``credential_process`` is killed. botocore would wait for ever."""
 
 _MFD_CLOEXEC = 1
+
+_FILE_VARIABLES = (
+    "AWS_WEB_IDENTITY_TOKEN_FILE",
+    "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE",
+    "AWS_CREDENTIAL_FILE",
+    "REQUESTS_CA_BUNDLE",
+)
+"""These name files that botocore opens unchecked. It ignores a pipe in ``~/.aws``."""
 
 
 class ProcessHung(OSError):
@@ -34,8 +43,14 @@ def create_session(profile: str | None = None) -> Session:
     hangs. Blocks.
 
     :param profile: if one is given, botocore ignores keys in the environment.
+    :raises OSError: a file with credentials or CAs is a pipe.
     """
     session = Session(profile=profile)
+    refuse_pipes(
+        *map(os.environ.get, _FILE_VARIABLES),
+        session.get_config_variable("ca_bundle"),
+        session.get_scoped_config().get("web_identity_token_file"),
+    )
     session.lazy_register_component("credential_provider", partial(_chain, session))
     _trust_host_cas(session)
     return session

@@ -280,6 +280,19 @@ def open_regular(path: str, flags: int) -> int:
     return descriptor
 
 
+def refuse_pipes(*paths: str | os.PathLike[str] | None) -> None:
+    """
+    Check files that a library will open. Other errors are left to that library.
+
+    :raises NotRegularFile: as for `open_regular`, but ``/dev/null`` is the usual way to
+        give a library no file.
+    """
+    for path in (os.fspath(given) for given in paths if given):
+        is_usual = path == os.devnull or os.path.isfile(path) or os.path.isdir(path)
+        if not is_usual and os.path.exists(path):
+            raise NotRegularFile(path)
+
+
 def _open_without_link(path: str, flags: int) -> int:
     return open_regular(path, flags | os.O_NOFOLLOW)
 

@@ -11,6 +11,7 @@ from e2d.config.loading import STANDARD_INPUT, Loaded, read_configuration
 from e2d.config.original_flags import OriginalFlags
 from e2d.config.problems import ConfigurationError
 from e2d.host.facts import this_host
+from e2d.support.files import open_regular
 
 EXIT_FAILED = 1
 EXIT_CONFIGURATION = 2
@@ -44,7 +45,7 @@ def read_file(path: str | None, flags: Mapping[str, str], host: HostFacts) -> Lo
     """
     return read_configuration(
         path,
-        opener=lambda name: open(name, "rb"),
+        opener=lambda name: open(name, "rb", opener=None if path else open_regular),
         standard_input=sys.stdin.buffer,
         host=host,
         original=OriginalFlags(flags=flags, environment=os.environ),

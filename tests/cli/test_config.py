@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+from contextlib import chdir
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
@@ -52,6 +53,18 @@ class ConfigTests(SynchronousTestCase):
         """A good file is "ok" and exit code 0."""
         result = self.run_config("check", "-c", "-")
         self.assertEqual(("ok\n", 0), (result.output, result.exit_code))
+
+    def test_pipe_that_was_not_named(self) -> None:
+        """A pipe in the working directory, or as the service's file, is refused."""
+        directory = Path(self.mktemp()).absolute()
+        (directory / "e2d").mkdir(parents=True)
+        self.patch(daemon_files, "ETC", str(directory))
+        for name in ("e2d/e2d.yaml", "config.yaml"):
+            os.mkfifo(directory / name)
+            with chdir(directory):
+                result = self.run_config("check")
+            self.assertEqual(2, result.exit_code)
+            self.assertRegex(result.stderr, f"{name}: .*not a regular file")
 
     def test_warnings(self) -> None:
         """Warnings do not change the exit code."""

@@ -10,6 +10,7 @@ from contextlib import suppress
 from e2d.config.document import MAXIMUM_BYTES
 from e2d.config.loading import DEFAULT_FILE
 from e2d.config.original_flags import CREDENTIALS, OriginalFlags
+from e2d.support.files import open_regular
 
 ETC = "/etc"
 """
@@ -56,7 +57,7 @@ def packaged_file() -> str:
 def _service_files() -> list[str]:
     """The configuration files that the packaged service tries, in order."""
     older = [f"{ETC}/e2d/config.yaml", f"{ETC}/e2d.yaml"]
-    with suppress(OSError), open(packaged_file(), "rb") as file:
+    with suppress(OSError), open(packaged_file(), "rb", opener=open_regular) as file:
         if re.search(rb"(?m)^requiredClusterSize: CHOOSE", file.read(MAXIMUM_BYTES)):
             return older
     return [packaged_file(), *older]

@@ -7,11 +7,13 @@ import sys
 from contextlib import suppress
 
 from e2d.advice import printable
+from e2d.cli.daemon.files import service_file
 from e2d.cli.terminal import WrongUsage, require_agent_command, warn_of_ignored
 from e2d.config import ConfigurationError, Loaded, read_configuration
 from e2d.config.needs import EVERYTHING, Needs
 from e2d.config.original_flags import OriginalFlags
 from e2d.host.facts import host_facts, this_host
+from e2d.support.files import open_regular
 
 
 def load(path: str | None, needs: Needs = EVERYTHING) -> Loaded:
@@ -37,9 +39,10 @@ def load_quietly(path: str | None, needs: Needs) -> Loaded:
 
     :param needs: the settings that the command uses.
     """
+    is_found = path is None or path == service_file()
     return read_configuration(
         path,
-        opener=lambda name: open(name, "rb"),
+        opener=lambda name: open(name, "rb", opener=open_regular if is_found else None),
         standard_input=sys.stdin.buffer,
         host=this_host() if needs.addresses else host_facts("127.0.0.1"),
         original=OriginalFlags(environment=os.environ),

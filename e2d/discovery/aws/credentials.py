@@ -27,6 +27,7 @@ from e2d.discovery.context import ProviderContext
 from e2d.interfaces import DiscoveryFailed, DiscoveryRefused
 from e2d.support.aws_sessions import ProcessHung, create_session
 from e2d.support.deadlines import within
+from e2d.support.files import NotRegularFile
 
 WAIT_SECONDS = 15.0
 """
@@ -169,7 +170,7 @@ def _explain(error: Exception) -> DiscoveryFailed:
         )
     if isinstance(error, PartialCredentialsError):
         return DiscoveryRefused(str(error))
-    if isinstance(error, ProcessHung):
+    if isinstance(error, ProcessHung | NotRegularFile):
         return DiscoveryFailed(str(error))
     if isinstance(error, ClientError):
         code = str(error.response.get("Error", {}).get("Code"))

@@ -14,6 +14,7 @@ from urllib.parse import quote, urlsplit
 from attrs import evolve, field, frozen
 
 from e2d.e2db.errors import UsageError
+from e2d.support.files import refuse_pipes
 from e2d.support.machine.host_cas import host_ca_file
 
 type Path = str | os.PathLike[str]
@@ -157,9 +158,11 @@ def _checked_ca(settings: Settings) -> str:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     files = f"ca_cert {ca}"
     try:
+        refuse_pipes(ca)
         context.load_verify_locations(ca)
         if settings.cert_cert is not None:
             files = f"cert_cert {settings.cert_cert} with cert_key {settings.cert_key}"
+            refuse_pipes(settings.cert_cert, settings.cert_key)
             context.load_cert_chain(settings.cert_cert, settings.cert_key, password="")
     except OSError as error:
         raise UsageError(

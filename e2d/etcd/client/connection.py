@@ -76,6 +76,7 @@ from e2d.rpc.errors import (
 )
 from e2d.rpc.methods import Fields, Metadata, Method, Reply
 from e2d.support.deadlines import TimedOut, within
+from e2d.support.files import refuse_pipes
 
 if TYPE_CHECKING:
     from e2d.etcd.client.http2 import Http2Channel, Http2Stream
@@ -557,6 +558,7 @@ class Connection:
         if tls is None:
             return make()
         cert, key = tls.client_certificate()
+        refuse_pipes(tls.ca, cert, key)
         return make(ca=tls.ca, cert=cert, key=key, name=tls.expected_name(host))
 
     async def _in_pool[T](self, blocking: Callable[[], T]) -> T:

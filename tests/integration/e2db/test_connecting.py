@@ -167,6 +167,22 @@ class TlsTests(ConcurrentTestCase):
         own.authority.issue("server", names=["other.example"])  # etcd reads it anew
         self.assert_fails("name", endpoint, **ca, **client)
 
+    def test_pipes(self, line) -> None:
+        """A pipe in place of any of the files is refused at once."""
+        endpoint, own = self.serve(line, {})
+        os.mkfifo(pipe := self.mktemp())
+        files = {
+            "ca_cert": own.authority.ca,
+            "cert_cert": own.root.cert,
+            "cert_key": own.root.key,
+        }
+        for name in files:
+            options = files | {name: pipe}
+            error = self.assertRaises(
+                e2db.UsageError, e2db.connect, endpoint, **options
+            )
+            self.assertIn("not a regular file", str(error))
+
     def test_relative_paths(self, line) -> None:
         """The files are found after the program has changed its directory."""
         endpoint, own = self.serve(line, {})

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
@@ -58,6 +59,13 @@ class SettingsTests(SynchronousTestCase):
         self.assertIn(
             "ENDPOINT", self.refusal(**variables, AZURE_STORAGE_ACCOUNT="first")
         )
+
+    def test_pipes(self) -> None:
+        """No pipe is waited for, and ``/dev/null`` is an empty file."""
+        os.mkfifo(pipe := self.mktemp())
+        for name in ("E2D_AZURE_CREDENTIALS_FILE", "AZURE_FEDERATED_TOKEN_FILE"):
+            self.assertIn("not a regular file", self.refusal(**{name: pipe}))
+        self.settings(E2D_AZURE_CREDENTIALS_FILE=os.devnull, AZURE_STORAGE_KEY="k")
 
     def test_whose_endpoint(self) -> None:
         """An endpoint for all accounts would put a copy into its source's account."""

@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from e2d.advice.target import VARIABLES_ADVICE
+from e2d.support.files import NotRegularFile, refuse_pipes
 
 URL = re.compile(
     r"az://((?P<host>(?P<account>[a-z0-9]{3,24})(\.[a-z0-9-]{1,63}){1,8})/)?"
@@ -90,6 +91,10 @@ def settings_for(url: re.Match[str], environment: Mapping[str, str]) -> dict[str
             f" or AZURE_CREDENTIAL_TYPE=managed_identity below [{account}] in {path},"
             f" or as a variable. {VARIABLES_ADVICE}"
         )
+    try:
+        refuse_pipes(settings.get("federated_token_file"))
+    except NotRegularFile as error:
+        raise ValueError(f"cannot read {error.filename}: {error.strerror}") from None
     host = url["host"] or f"{account}.blob.core.windows.net"
     settings["endpoint"] = settings.get("endpoint", f"https://{host}").rstrip("/")
     for name, value in settings.items():
@@ -114,6 +119,7 @@ def _known(variables: Mapping[str, str]) -> dict[str, str]:
 def _section(path: str, account: str) -> Mapping[str, str]:
     parser = configparser.ConfigParser(interpolation=None)
     try:
+        refuse_pipes(path)
         parser.read_string(Path(path).read_text("utf-8-sig"))
     except OSError as error:
         if os.path.lexists(path):
