@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from os.path import commonprefix
+from itertools import takewhile
 
 from e2d.archive.rows import Selection
 from e2d.undo.kubernetes.keys import Kubernetes
@@ -28,7 +28,8 @@ def shared_prefix(bounds: Bounds) -> bytes:
     The longest prefix of all keys within the bounds that cuts no number in two:
     ``/orders/01`` and ``/orders/09`` give ``/orders/``.
     """
-    shared = (commonprefix(bounds) or b"")[:_MAX_BYTES]  # noqa: RUF071 - these are no paths
+    columns = zip(*(key[:_MAX_BYTES] for key in bounds), strict=False)
+    shared = bytes(same[0] for same in takewhile(lambda c: c[0] == c[-1], columns))
     is_cut = any(key[len(shared) :][:1].isdigit() for key in bounds)
     return shared.rstrip(b"0123456789") if is_cut else shared
 
