@@ -264,8 +264,8 @@ def open_regular(path: str, flags: int) -> int:
 
     It is for all files but those on the command line, where pipes are allowed.
 
-    :raises NotRegularFile: it is a pipe, a socket or a device. `open` itself refuses a
-        directory.
+    :raises NotRegularFile: it is a pipe, a socket or a device other than ``/dev/null``.
+        `open` itself refuses a directory.
     """
     try:
         descriptor = os.open(path, flags | os.O_NONBLOCK, 0o600)
@@ -273,7 +273,7 @@ def open_regular(path: str, flags: int) -> int:
         if error.errno == errno.ENXIO:  # a socket, or a pipe that nobody reads: open(2)
             raise NotRegularFile(path) from None
         raise
-    if stat.S_IFMT(os.fstat(descriptor).st_mode) not in (stat.S_IFREG, stat.S_IFDIR):
+    if _is_special(os.fstat(descriptor)):
         os.close(descriptor)
         raise NotRegularFile(path)
     os.set_blocking(descriptor, True)
@@ -284,13 +284,18 @@ def refuse_pipes(*paths: str | os.PathLike[str] | None) -> None:
     """
     Check files that a library will open. Other errors are left to that library.
 
-    :raises NotRegularFile: as for `open_regular`, but ``/dev/null`` is the usual way to
-        give a library no file.
+    :raises NotRegularFile: as for `open_regular`.
     """
     for path in (os.fspath(given) for given in paths if given):
-        is_usual = path == os.devnull or os.path.isfile(path) or os.path.isdir(path)
-        if not is_usual and os.path.exists(path):
+        if os.path.exists(path) and _is_special(os.stat(path)):
             raise NotRegularFile(path)
+
+
+def _is_special(found: os.stat_result) -> bool:
+    """Whether a file may block, or never end. ``/dev/null`` stands for an empty one."""
+    if stat.S_IFMT(found.st_mode) in (stat.S_IFREG, stat.S_IFDIR):
+        return False
+    return not os.path.samestat(found, os.stat(os.devnull))
 
 
 def _open_without_link(path: str, flags: int) -> int:

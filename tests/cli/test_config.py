@@ -198,12 +198,11 @@ class ConfigTests(SynchronousTestCase):
     def test_password_files(self) -> None:
         """One that cannot be used here is named in a warning."""
         own = "enable: true, user: e2d, password: own"
-        (empty := Path(self.mktemp()).absolute()).touch()
         for keys, words in (
             ("user: e2d, passwordFile: /nowhere", "/nowhere: No such file"),
             ("rootPasswordFile: /usr", "/usr: Is a directory"),
-            (f"{own}, rootPasswordFile: {empty}", f"{empty} is empty"),
-            (f"{own}, rootPasswordFile: /dev/null", "not a regular file"),
+            (f"{own}, rootPasswordFile: /dev/null", "/dev/null is empty"),
+            (f"{own}, rootPasswordFile: /dev/zero", "not a regular file"),
         ):
             text = f"{_EXPLICIT}etcd: {{auth: {{{keys}}}}}"
             result = self.run_config("check", "-c", "-", text=text)

@@ -41,7 +41,7 @@ class OpenRegularTests(SynchronousTestCase):
         os.mkfifo(pipe)
         os.mknod(socket, stat.S_IFSOCK | 0o600)
         before = os.listdir("/proc/self/fd")
-        for path in (pipe, socket, os.devnull):
+        for path in (pipe, socket, "/dev/zero"):
             for flags in (os.O_RDONLY, os.O_WRONLY):
                 error = self.assertRaises(NotRegularFile, open_regular, path, flags)
                 self.assertEqual(error.filename, path)
