@@ -135,7 +135,7 @@ ALL = [
     ),
     command("defrag --yes", "efragmented", "etcdctl defrag", prepare=delete),
     command(
-        f"{PUT_BACK} --revision={{old}} --yes", "back {gone:,} ", GET, prepare=delete
+        f"{PUT_BACK} --revision={{old}} --yes", "back {gone:,} ", DRILL, prepare=delete
     ),
     command(
         "snapshot save", "of revision", "etcdctl snapshot save out/db; zstd -1 out/db"
