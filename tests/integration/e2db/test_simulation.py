@@ -108,11 +108,7 @@ class MutantTests(SynchronousTestCase):
 
     def test_no_range_compare(self):
         """A transaction misses new rows of its queries."""
-        edit = (
-            "queries.selection",
-            "self._rows.stm.scans.append(scan.scanned)",
-            "pass",
-        )
+        edit = ("queries.selection", "_scanned = scan.scanned", "_scanned = list")
         self.caught(edit, "queries", "not serializable")
 
     def test_no_depend_on(self):

@@ -75,8 +75,8 @@ class DrillTests(DaemonTestCase):
         self.assertRegex(
             node.e2d("snapshot", "drills").out,
             f"passed +{version} +e2d .*keys compared\n"
-            f".*FAILED +{version} +person .*keys have the hash.*\n"
-            f".*FAILED +{version} +person .*out of order.*\n"
+            f".*FAILED +{version} +operator .*keys have the hash.*\n"
+            f".*FAILED +{version} +operator .*out of order.*\n"
             "3 drills since .*: 1 passed, 2 failed",
         )
         listed = node.e2d("snapshot", "list").out
