@@ -120,6 +120,7 @@ class Forge:
         self.write(heartbeat_path(folder), encode_heartbeat(heartbeat, signers[0]))
         self.follows[str(folder)] = [heartbeat.beat, last]
         self.site.facts |= {"last": last, "time": heartbeat.written_at.isoformat()}
+        self.site.facts["lately"] = (heartbeat.written_at - 300 * SECOND).isoformat()
 
     def _segments(self, base: SnapshotName, seconds: int) -> Iterator[Segment]:
         secret = secrets.token_bytes(KEY_BYTES)
@@ -236,7 +237,7 @@ OF_LOG = [
     command(HISTORY, "{last}", VERIFY, most=1.5),
     command("keys history /logged/1 --since=30d --values --json", '"now": "', VERIFY),
     command(f"{HISTORY} --limit=1000000", "{last}", VERIFY),
-    command("keys history --prefix=/ --since=5m", "{last}", job=1),
+    command("keys history --prefix=/ --since={lately}", "{last}", job=1),
     command("keys get /logged/1 --revision={last}", r"at \d+", VERIFY),
     command("keys get /logged/1 --time={time}", r"at \d+", VERIFY),
     command("keys diff --revision={base} --to={last}", r"[1-9][\d,]* added", VERIFY),
