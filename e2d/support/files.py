@@ -260,12 +260,12 @@ def chown_like(path: str, directory: str) -> None:
 
 def open_regular(path: str, flags: int) -> int:
     """
-    An ``opener`` for `open` that never waits for a pipe. A new file gets mode 0600.
+    An ``opener`` for ``open`` that never waits for a pipe. A new file gets mode 0600.
 
     It is for all files but those on the command line, where pipes are allowed.
 
     :raises NotRegularFile: it is a pipe, a socket or a device other than ``/dev/null``.
-        `open` itself refuses a directory.
+        ``open`` itself refuses a directory.
     """
     try:
         descriptor = os.open(path, flags | os.O_NONBLOCK, 0o600)
