@@ -183,7 +183,7 @@ class GenerationTests(PointCase):
         self.assertEqual(self.chosen(None).base.folder.generation, 3)
         self.assertRaisesRegex(NotRestorable, "at that time", self.chosen, moment)
         contents = contents_of(self.store, result(catalogue_in(self.store)))
-        *_, own = result(answer(Histories(contents).lines))
+        own, _earlier = result(answer(Histories(contents).last_line))
         self.assertEqual({each.folder.generation for each in own}, {3})
 
     def test_same_generation(self) -> None:
