@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 from datetime import datetime, timedelta
 from functools import partial
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING
 
 import click
 from attrs import evolve
@@ -33,6 +33,7 @@ from e2d.undo.kubernetes.keys import ROOTS, Kubernetes
 
 if TYPE_CHECKING:
     from e2d.cli.backups.session import Session
+    from e2d.cli.keys import documents
     from e2d.cli.keys.incidents import IncidentReport
     from e2d.cli.keys.undo_output import Addition
     from e2d.undo.history_reading import HistoryReader
@@ -200,7 +201,7 @@ async def _with_vanished(
     report: IncidentReport,
     readers: list[HistoryReader],
     since: int | datetime,
-) -> Addition:
+) -> Addition[documents.Incidents]:
     """
     Build the text and JSON fields with which ``e2d keys history`` reports deleted
     Kubernetes objects.
@@ -213,8 +214,7 @@ async def _with_vanished(
     built, explained = report.build()
     reader = report.reader
     keys = report.history.selection
-    entries = cast("list[dict[str, object]]", built.fields["incidents"])
-    if not any(entry["type"] == "deleted" for entry in entries):
+    if not any(entry["type"] == "deleted" for entry in built.fields["incidents"]):
         since = 0
     lines = list(built.lines)
     additions = []

@@ -8,7 +8,7 @@ from collections import deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import datetime
 from itertools import batched, chain, islice
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING
 
 import click
 from attrs import frozen
@@ -83,7 +83,7 @@ def print_history(
     *,
     diff: DiffCommand,
     as_json: bool,
-    reports: Mapping[HistoryReader, Addition],
+    reports: Mapping[HistoryReader, Addition[documents.Incidents]],
 ) -> None:
     """
     Print the changes to the selected keys or, for Kubernetes, the incidents (groups of
@@ -97,7 +97,7 @@ def print_history(
     """
 
     def incidents(found: ShownChanges) -> documents.Incidents:
-        return cast("documents.Incidents", reports.get(found.reader, Addition()).fields)
+        return reports[found.reader].fields if found.reader in reports else {}
 
     def body(found: ShownChanges) -> Iterator[Line]:
         reader = found.reader
@@ -119,7 +119,7 @@ def print_history(
         document: documents.History = {
             **_document(own),
             **incidents(own),
-            "earlier": earlier,
+            "earlier": earlier,  # mypy needs each key in a display with **
         }
         if not earlier:
             del document["earlier"]
@@ -132,7 +132,7 @@ def print_history(
     lines = chain(body(own), before) if reports else chain(before, body(own))
     for some in batched(lines, _LINES_AT_ONCE, strict=False):
         print_lines(some)
-    if undo := reports.get(own.reader, Addition()).undo:
+    if own.reader in reports and (undo := reports[own.reader].undo):
         print_next("undo the newest incident, heeding any caution above", undo)
 
 

@@ -87,7 +87,7 @@ class IncidentReport:
     _newer: set[Deletion] = field(factory=set, init=False)
     _values: ValueText = field(factory=ValueText, init=False)
 
-    def build(self) -> tuple[Addition, set[bytes]]:
+    def build(self) -> tuple[Addition[documents.Incidents], set[bytes]]:
         """
         Build the report of deleted and edited Kubernetes objects for ``e2d keys
         history``.
@@ -153,7 +153,7 @@ class IncidentReport:
             for gone in incident.deletions
         )
         undos = (entry["undo"] for entry in reversed(entries) if entry["undo"])
-        return Addition(lines, dict(fields), undo=next(undos, "")), {
+        return Addition(lines, fields, undo=next(undos, "")), {
             name.name for name in names if name.is_namespace
         }
 

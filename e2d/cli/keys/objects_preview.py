@@ -72,7 +72,7 @@ class ObjectsPreview:
     _restoring: Callable[..., str]
     _again: Callable[..., str]
 
-    def addition(self, cut: list[str]) -> Addition:
+    def addition(self, cut: list[str]) -> Addition[documents.Findings]:
         """
         Build the Kubernetes part of a key restore's preview: counts by kind and
         warnings, as lines and as JSON fields, and any reason to refuse the restore.
@@ -113,7 +113,7 @@ class ObjectsPreview:
         forced = _FORCED if self._writer.order.forced() else ""
         return Addition(
             lines,
-            dict(fields),
+            fields,
             _REFUSAL if erased else forced,
             first=stop,
             last=stop and START,

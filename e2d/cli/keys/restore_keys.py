@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from datetime import datetime
 from functools import partial
+from typing import TYPE_CHECKING
 
 from attrs import evolve, frozen
 
@@ -35,6 +36,9 @@ from e2d.undo.later_deletes import LaterDeletes
 from e2d.undo.past import Past
 from e2d.undo.putting_back import MAX_NAMED_KEYS, Fate, Tally, UndoPlan, Writer
 from e2d.undo.temporary_files import UndoError
+
+if TYPE_CHECKING:
+    from e2d.cli.keys import documents
 
 
 @frozen(kw_only=True)
@@ -118,7 +122,7 @@ class Restore:
         replacing: Restore,
         writer: Writer,
         later: LaterDeletes,
-    ) -> tuple[UndoPlan, ObjectWriter | None, Addition]:
+    ) -> tuple[UndoPlan, ObjectWriter | None, Addition[documents.Findings]]:
         assert session.cluster is not None
         objects = compared.comparison
         plan = UndoPlan(
@@ -129,7 +133,7 @@ class Restore:
             deleted_again=later,
         )
         if not isinstance(objects, Objects):
-            return plan, None, Addition()
+            return plan, None, Addition((), {})
         keys = (write.key for write in plan.writes(objects.cluster.key))
         written = list(filter(objects.cluster.place, keys))
         order = Order(objects, written, self.selection)

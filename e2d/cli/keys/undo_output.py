@@ -9,7 +9,7 @@ import sys
 from base64 import b64encode
 from collections.abc import Iterator, Sequence
 from datetime import datetime
-from typing import TYPE_CHECKING, cast, overload
+from typing import TYPE_CHECKING, overload
 
 import click
 from attrs import define, field, frozen
@@ -35,7 +35,7 @@ _SHOWN_BYTES = 200
 
 
 @frozen
-class Addition:
+class Addition[Fields]:
     """
     Extra output of a command about Kubernetes objects: lines, fields of the JSON, or a
     reason to refuse a restore.
@@ -45,8 +45,8 @@ class Addition:
     :param undo: the command line that undoes the newest incident.
     """
 
-    lines: Sequence[str] = ()
-    fields: dict[str, object] = field(factory=dict)
+    lines: Sequence[str]
+    fields: Fields
     refusal: str = ""
     first: str = ""
     last: str = ""
@@ -183,7 +183,9 @@ class RestoreOutput:
     _past: Past
     _diff: str
     _as_json: bool = field(kw_only=True)
-    _more: Addition = field(factory=Addition, kw_only=True)
+    _more: Addition[documents.Findings] = field(
+        factory=lambda: Addition((), {}), kw_only=True
+    )
     _until: int | None = field(default=None, kw_only=True)
     repairs: Sequence[Repair] = field(default=(), init=False)
     _overwrite: bool = field(default=True, init=False)
@@ -350,7 +352,7 @@ class RestoreOutput:
             **past_document(self._past),
             "dry_run": dry_run,
             **undo,
-            **cast("documents.Findings", self._more.fields),
+            **self._more.fields,
             "repairs": [repair.document() for repair in self.repairs],
             "counts": {fate.value: tally.counts[fate] for fate in Fate},
             "keys": {

@@ -69,7 +69,7 @@ async def vanished(
     namespace: Kubernetes,
     offer: Callable[[str, Selection, list[str]], str],
     since: int | datetime = 0,
-) -> Addition | None:
+) -> Addition[documents.VanishedNamespace] | None:
     """
     Find the two snapshots between which a Kubernetes namespace was deleted.
 
@@ -136,7 +136,7 @@ def _output(
     good: SnapshotName,
     later: datetime | None,
     recreated_by: int | None,
-) -> Addition:
+) -> Addition[documents.VanishedNamespace]:
     name = namespace.namespaces[0].decode()
     lines = wrapped(
         f"Namespace {name} vanished between the snapshot of {local_time(good.taken_at)}"
@@ -166,7 +166,7 @@ def _output(
         "undo": undo,
         "recreated": recreated_by is not None,
     }
-    return Addition(lines + wrapped(caution), dict(fields))
+    return Addition(lines + wrapped(caution), fields)
 
 
 def _is_before(snapshot: SnapshotName, since: int | datetime) -> bool:
