@@ -330,12 +330,14 @@ class Wait:
     Do nothing until something changes outside; the reason says what.
 
     :param due: seconds until the awaited timer expires; None if no timer is awaited.
+    :param lacks_nodes: whether a restore waits for more nodes to appear.
     """
 
     code: Code
     reason: str
     remedy: str | None = None
     due: float | None = field(default=None, eq=False)
+    lacks_nodes: bool = False
 
 
 @frozen(kw_only=True)

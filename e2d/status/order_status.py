@@ -45,9 +45,10 @@ def recovery_report(situation: Situation, restores: int) -> RecoveryReport:
     awaits = explain_twin(what_recovery_awaits(situation), situation)
     if awaits is not None:
         explained = explain_cut_off(awaits, situation) or awaits
-        remedy = None if serves_elsewhere(situation) else awaits.remedy
+        advised = explain_by_seeds(awaits, situation) or awaits
+        remedy = None if serves_elsewhere(situation) else advised.remedy
         wait = Wait(code=awaits.code, reason=explained.reason, remedy=remedy)
-        awaits = explain_by_failure(explain_by_seeds(wait, situation), situation)
+        awaits = explain_by_failure(wait, situation)
     return evolve(
         last_restore(situation),
         committed=view.committed_generation or None,

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from e2d.advice import Advice, commands_of
+from e2d.advice import Advice
 from e2d.advice.chart import is_chart_pod
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import Halt, Obstacle, Wait
@@ -36,10 +36,6 @@ def explain_by_seeds(step: Obstacle, situation: Situation) -> Obstacle:
 
 
 def _may_lack_nodes(step: Wait | Halt) -> bool:
-    if step.code is Code.RESTORE_DUE:
-        # The countdown and the wait for the store have this code too.
-        return any(
-            {"--stop", "--now"}.isdisjoint(command.argv)
-            for command in commands_of(step.remedy)
-        )
+    if isinstance(step, Wait) and step.lacks_nodes:
+        return True
     return step.code in {Code.STORE_HOLDS, Code.QUARANTINED}

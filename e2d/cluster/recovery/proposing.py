@@ -339,6 +339,7 @@ def _nodes_missing(situation: Situation) -> Wait | None:
             Command("e2d recover", *gone_option(unaccounted(fences(situation)))),
             " to restore without them",
         ),
+        lacks_nodes=True,
     )
 
 
