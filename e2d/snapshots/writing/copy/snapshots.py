@@ -63,9 +63,9 @@ async def update_marks(
         first, is_all = await first_snapshots(transfers.source, folder)
         if not is_all and folder in known:
             transfers.warn(
-                f"only the first {MAX_CHECKED} snapshots of generation"
-                f" {folder.generation} were checked for whether they are still kept"
-                " as long as when they were copied"
+                f"generation {folder.generation} has more than {MAX_CHECKED} snapshots;"
+                " if you change how long one of the later ones is kept, its copy is not"
+                " updated"
             )
         snapshots = first.snapshots
         listed += [stored.name for stored in snapshots]
