@@ -8,13 +8,13 @@ import signal
 import subprocess
 import threading
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
-from typing import Any
 
 import yaml
 
 from tests.harness.clients.load import Gateway, GatewayError
+from tests.harness.manual.news import merged
 from tests.harness.manual.pages import Shell, shell_of
 from tests.harness.nodes.cluster_node import Node
 from tests.harness.nodes.clusters import FORMING, Cluster
@@ -49,14 +49,7 @@ def root_shell(node: Node) -> Shell:
 
 def edit(node: Node, block: str) -> None:
     """Add the keys of a block of YAML to a node's configuration."""
-    node.configure(**_merged(node.keys, yaml.safe_load(block)))
-
-
-def _merged(old: Mapping[str, Any], new: Mapping[str, Any]) -> dict[str, Any]:
-    return dict(old) | {
-        key: _merged(old.get(key) or {}, value) if isinstance(value, dict) else value
-        for key, value in new.items()
-    }
+    node.configure(**merged(dict(node.keys), yaml.safe_load(block)))
 
 
 @contextmanager
