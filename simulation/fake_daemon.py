@@ -24,6 +24,7 @@ from e2d.interfaces import (
 )
 from e2d.model import (
     ClusterID,
+    DataKind,
     EtcdMember,
     EtcdRole,
     EtcdStatus,
@@ -175,6 +176,7 @@ def failed_report() -> Report:
             retry_in_seconds=4.0,
         ),
         data="empty",
+        data_kind=DataKind.EMPTY,
         plan=PlanReport(
             kind="wait",
             code="E2D-W03",

@@ -21,6 +21,7 @@ from e2d.cluster.membership.confirmed import unconfirmed_warnings
 from e2d.cluster.membership.joining import refusals, spares_warning
 from e2d.cluster.membership.size import size_warning
 from e2d.cluster.observation import Observation
+from e2d.cluster.peers import own_data
 from e2d.cluster.restarts.reservation import reserved_by, reserved_by_other
 from e2d.cluster.situation import Situation
 from e2d.cluster.stopping import safe_to_stop
@@ -130,6 +131,7 @@ class Reporter(BaseReporter):
             report,
             node=evolve(self._node, name=latest.local_name, node_id=latest.node_id),
             data=describe_data(latest.data),
+            data_kind=own_data(latest, situation.policy)[0],
             pause=situation.pause,
             safe_to_stop=report.loop.problem is None
             and reserved_by_other(situation.membership) is None

@@ -214,6 +214,8 @@ class Status:
     :param cluster: the cluster's members, quorum and alarms.
     :param gossip: the gossip ring as this node sees it; None if it takes part in none.
     :param data: the state of the data directory, in a line.
+    :param data_kind: the same in a word, such as ``holds``, ``empty``, or ``lost`` if
+        etcd's data is gone or was set aside. None until the directory has been read.
     :param plan: what e2d does next, and why.
     :param loop: the health of e2d's control loop. The status is as old as its last
         successful turn.
@@ -267,6 +269,7 @@ class Status:
     warnings: tuple[str, ...]
     warning_details: tuple[NodeWarning, ...]
     many_keys_deleted: ManyKeysDeleted | None = None
+    data_kind: str | None = None
     sent: Document = field(factory=dict, eq=False, metadata={"json": False})
 
     def summary_from(self, node: str | None) -> NodeSummary | None:
@@ -363,6 +366,7 @@ def status_of(report: Report) -> Status:
         cluster=cluster_of(report),
         gossip=report.ring,
         data=report.data,
+        data_kind=None if report.data_kind is None else report.data_kind.value,
         plan=report.plan,
         loop=report.loop,
         pause=Paused.of(pause_in_force(report)),

@@ -42,9 +42,6 @@ from e2d.model import (
 from e2d.model.codes import Code
 from e2d.status.removal_status import outlooks
 from e2d.status.report import (
-    EMPTY_DATA,
-    LOST_DATA,
-    SET_ASIDE_DATA,
     ChildReport,
     ClusterReport,
     JobReport,
@@ -285,11 +282,13 @@ def describe_data(data: DataState | None) -> str:  # noqa: C901 - a case for eac
         case None:
             line = "in use by etcd"
         case Empty():
-            line = EMPTY_DATA
+            line = "empty"
         case NeverWritten():
             line = f"{_describe_start(data.start)}, but etcd has written no data yet"
+        case Lost(aside=None):
+            line = "lost: etcd has run here, but its data is gone"
         case Lost():
-            line = LOST_DATA if data.aside is None else f"{SET_ASIDE_DATA} {data.aside}"
+            line = f"none; etcd's old data was set aside in {data.aside}"
         case Missing():
             line = f"missing: {data.breadcrumb} records that this host had a member"
         case HoldsMember():

@@ -30,18 +30,9 @@ from e2d.status.warnings import StatusWarning
 if TYPE_CHECKING:
     from e2d.cluster.etcd_keys import DrillRecord, LastSnapshot, MassDelete
     from e2d.cluster.membership.members import MemberReport
-    from e2d.model import Address, CertificateExpiry, Pause, Voter
+    from e2d.model import Address, CertificateExpiry, DataKind, Pause, Voter
     from e2d.status.events import Event
     from e2d.status.performance import Sample
-
-EMPTY_DATA = "empty"
-"""The status text for an empty data directory; see `Report.data`."""
-
-LOST_DATA = "lost: etcd has run here, but its data is gone"
-"""The status text for a data directory whose data has vanished."""
-
-SET_ASIDE_DATA = "none; etcd's old data was set aside in"
-"""The beginning of the status text for data that e2d has set aside."""
 
 
 @frozen(kw_only=True)
@@ -401,7 +392,7 @@ class RecoveryReport:
     :param committed: the generation that the last known restore created, if any.
     :param restores: how often this e2d has restored the cluster.
     :param two_clusters: whether another cluster has the same name and data of its own.
-    :param order: the recovery order in force: ``snapshot``, ``survivors``, ``keep`` or
+    :param order: the current recovery order: ``snapshot``, ``survivors``, ``keep`` or
         ``stop``; None if there is none.
     :param by: who gave that order; None if e2d itself did, or there is none.
     :param problem: why the last order was given up.
@@ -595,6 +586,7 @@ class Report:
     The daemon's whole status at one moment.
 
     :param data: the state of the data directory in a line.
+    :param data_kind: the same in a word; None until the directory has been read.
     :param safe_to_stop: stopping this node leaves a serving majority.
     :param reserved_by: the name of the member that has reserved the turn to stop.
     :param warnings: what an operator should know.
@@ -621,6 +613,7 @@ class Report:
     loop: LoopReport
     pause: Pause | None
     safe_to_stop: bool
+    data_kind: DataKind | None = None
     warnings: tuple[StatusWarning, ...] = ()
     api: Address | None = None
     ring: RingReport | None = None

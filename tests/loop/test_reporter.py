@@ -114,6 +114,16 @@ class FeatureTests(NodeCase):
 
 
 @slow
+class DataKindTests(NodesCase):
+    """The status has the state of the data directory in a word."""
+
+    def test_member(self) -> None:
+        """A member holds data."""
+        first, *_ = self.form()
+        self.assertEqual(status_of(self.nodes[first].view.report()).data_kind, "holds")
+
+
+@slow
 class OldReleaseTests(NodesCase):
     """The ring has a node of e2d 1.5."""
 

@@ -191,7 +191,7 @@ class StatusTests(SynchronousTestCase):
     def test_stop_with_data(self) -> None:
         """Only a node without data is said not to matter for quorum."""
         self.assertIn("no etcd data", shown(failed_report()))
-        holds = evolve(failed_report(), data="holds member a1 of cluster c1")
+        holds = evolve(failed_report(), data_kind=DataKind.HOLDS)
         self.assertIn("not safe to stop", shown(holds))
 
     def test_gossiping(self) -> None:

@@ -7,16 +7,14 @@ from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cli.status.rendering import stop_text
-from e2d.model import EtcdRole, Lost
-from e2d.status.node_status import describe_data
+from e2d.model import DataKind, EtcdRole
 from e2d.status.report import Report
 from simulation.fake_daemon import failed_report, serving_report
 from tests.api.page.shown import beside
 from tests.cli.status.shown import received
-from tests.cluster.builders import HOLDS
 
-SAFE = "safe to stop this node: it does not vote, and the others have quorum"
-REMOVED = evolve(failed_report(), data=describe_data(Lost(aside="/d/aside")))
+SAFE = "safe to stop this node: it cannot vote, and the others have quorum"
+REMOVED = evolve(failed_report(), data_kind=DataKind.LOST)
 
 
 def said(report: Report, *, others_serve: bool = True) -> str:
@@ -28,12 +26,8 @@ class NoVoteTests(SynchronousTestCase):
     """The line agrees with ``e2d wait --for safe-to-stop``."""
 
     def test_removed(self) -> None:
-        """A node that has set its data aside may stop."""
+        """A node that has lost its data, or set it aside, may stop."""
         self.assertEqual(said(REMOVED), SAFE)
-
-    def test_lost(self) -> None:
-        """So may one whose data is gone."""
-        self.assertEqual(said(evolve(REMOVED, data=describe_data(Lost()))), SAFE)
 
     def test_learner(self) -> None:
         """So may a learner, to which etcd does not list the members."""
@@ -51,7 +45,8 @@ class NoVoteTests(SynchronousTestCase):
 
     def test_member_down(self) -> None:
         """A node that has a member's data may be needed, whatever gossip last said."""
-        self.assertEqual(
-            said(evolve(REMOVED, data=describe_data(HOLDS))),
-            "not safe to stop this node: there may be no quorum without it",
-        )
+        for kind in (DataKind.HOLDS, DataKind.MISSING, None):
+            self.assertEqual(
+                said(evolve(REMOVED, data_kind=kind)),
+                "not safe to stop this node: there may be no quorum without it",
+            )
