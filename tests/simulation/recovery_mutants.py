@@ -553,7 +553,7 @@ MUTANTS = (
     _mutant(
         "an old copy of a disk proves that its cluster is down",
         ("twin_from_image", 0, "unwanted"),
-        _never(_WATCHING, "is_behind(situation)"),
+        _never(_WATCHING, "held_back(situation)"),
     ),
     # -- the holders of locks
     _mutant(

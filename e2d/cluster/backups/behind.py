@@ -76,11 +76,6 @@ def _compared(situation: Situation) -> Sequence[StoredCluster]:
     return [*later[-1:], *(stored for stored in same if stored.generation == number)]
 
 
-def is_behind(situation: Situation) -> bool:
-    """Whether the store has writes that this node's data lacks."""
-    return _ahead_of(situation, own_end(situation.observation)) is not None
-
-
 def is_superseded(situation: Situation) -> bool:
     """
     Whether all reachable data is behind, and a later generation has the newest backup.

@@ -37,7 +37,7 @@ from collections.abc import Iterator, Sequence
 from enum import StrEnum
 from math import inf
 
-from e2d.cluster.backups.behind import is_behind
+from e2d.cluster.backups.behind import held_back
 from e2d.cluster.conditions import Condition, QuorumUnheard, SeemsLost
 from e2d.cluster.policy import Policy
 from e2d.cluster.recovery.fencing import (
@@ -251,10 +251,11 @@ def _needs_age(
     Whether a restore needs a cluster's heartbeat to be old: Note [The store's clock].
 
     An operator may replace a cluster that runs on these nodes, and is still writing.
-    But disks that are behind the store may be copies of those that it runs on.
+    But disks that are too old to start may be copies of those that it runs on. One
+    voter's being behind says nothing: the others write on after it stops to propose.
     """
     order = situation.recovery.order
-    if order is None or order.by is None or is_behind(situation):
+    if order is None or order.by is None or held_back(situation):
         return True
     own = [fence for fence in all_fences if fence.cluster_id == stored.cluster_id]
     in_place = with_gone(own, lambda voter: voter.moved)

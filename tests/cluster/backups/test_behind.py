@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
+
 from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cluster.backups.behind import held_back
 from e2d.cluster.observation import Observation
+from e2d.cluster.recovery.fencing import fences
 from e2d.cluster.recovery.steps import StopEtcd
+from e2d.cluster.recovery.watching import seconds_to_watch
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import RestartMember
 from e2d.model import (
@@ -16,6 +20,9 @@ from e2d.model import (
     DataKind,
     EtcdRole,
     NodeStatus,
+    OrderKind,
+    RecoveryOrder,
+    RecoveryRecord,
     RestoreClaim,
     Starting,
     StoreAnswer,
@@ -41,7 +48,7 @@ from tests.cluster.builders import (
     step,
     with_node,
 )
-from tests.cluster.restores import PROPOSAL
+from tests.cluster.restores import POLICY, PROPOSAL, SOURCE, store
 from tests.cluster.rolled_back import adds, held, serves, stopped
 
 OLD = DataEnd(index=500, revision=400)
@@ -188,3 +195,37 @@ class FollowerTests(SynchronousTestCase):
         data = evolve(self.seen.data, members=members)
         seen = evolve(self.seen, data=data, data_at_start=data)
         self.assertIs(verdict(hears(seen, 4, NEW)), Code.STARTING)
+
+
+class OrderedRestoreTests(SynchronousTestCase):
+    """An operator replaces three voters that are here. The heartbeat is fresh."""
+
+    def watch(self, others: DataEnd | None) -> float | None:
+        """The seconds that node 1, which is behind, waits for the heartbeat."""
+        order = RecoveryOrder(
+            order_id="0" * 32,
+            kind=OrderKind.SNAPSHOT,
+            serial=1,
+            by="uid 0",
+            until_at=NOON + timedelta(minutes=5),
+            generation=2,
+            snapshot=SOURCE,
+            lineage=LINEAGE,
+        )
+        fresh = {"heartbeat_at": NOON, "interval": 10.0, "age_when_seen": 0.0}
+        seen = evolve(
+            booted(voters=3),
+            store=store(1, 2, 3, end=NEW, **fresh),
+            recovery_record=RecoveryRecord(order=order),
+        )
+        situation = Situation(hears(hears(seen, 2, others), 3, others), POLICY)
+        return seconds_to_watch(situation, fences(situation))
+
+    def test_stopped_first(self) -> None:
+        """The others wrote on after it stopped, which is no reason to cancel."""
+        self.assertEqual(self.watch(None), 0)
+        self.assertEqual(self.watch(NEW), 0)
+
+    def test_copies(self) -> None:
+        """Disks that are all behind may be copies of a cluster that still runs."""
+        self.assertEqual(self.watch(OLD), 30)
