@@ -80,7 +80,7 @@ _BAD_CONTENT = (
     r"discovery failed error=proto:|unexpected block type|conflicting metadata"
     r"|unmarshal should never fail|wal: (?:slice bounds out of range|snapshot mismatch)"
     r"|failed to [uU]nmarshal (?:'?\w+pb\.|lease)|failed to parse member id"
-    r"|couldn't read (?:removed )?members from backend"
+    r"|couldn't read (?:removed )?members from backend|lease ID must be 8-byte"
     # The revisions in the database contradict each other.
     r"|invalid separator in bucket key|negative revision|invalid revision length"
     r"|unexpected smaller revision|range failed to find revision pair"

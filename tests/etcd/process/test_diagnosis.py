@@ -84,6 +84,7 @@ class RealWordsTests(SynchronousTestCase):
             "panic: discovery failed error=proto: wrong wireType = 7 for field Type",
             "panic: failed to unmarshal mvccpb.KeyValue error=proto: illegal tag 0",
             "panic: failed to Unmarshal lease proto item; lease ID=0000000000000007",
+            "panic: lease ID must be 8-byte",
             "panic: runtime error: index out of range [9] with length 2147483647",
             "panic: failed to validate pre-release: 1 hush",
         ):
