@@ -14,7 +14,6 @@ from e2d.advice.problem import Problem
 from e2d.cli.status.ring import ring_lines
 from e2d.cli.text import Line, Tone, aligned, section, truncated
 from e2d.cluster.wording import duration_text
-from e2d.model import DataKind
 from e2d.model.codes import Code
 from e2d.status.cluster_document import Cluster, Member
 from e2d.status.document import Drill, Snapshots, Status, turn_of
@@ -301,7 +300,7 @@ def stop_text(status: Status) -> str:
 
 def _has_no_vote(status: Status) -> bool:
     if status.etcd.state in ("absent", "failed"):
-        return status.data_kind in (DataKind.EMPTY.value, DataKind.LOST.value)
+        return status.data_kind in ("empty", "lost")
     member = status.cluster.member
     return member is not None and member.role == "learner"
 
@@ -311,7 +310,7 @@ def _stop_text_without_vote(status: Status) -> str:
     Judge by the other nodes, as ``e2d wait`` does. ``safe_to_stop`` is false here,
     because it rests on the answers of this node's own etcd.
     """
-    if status.data_kind == DataKind.EMPTY.value and not status.jobs:
+    if status.data_kind == "empty" and not status.jobs:
         return "this node has no etcd data, so stopping it does not affect quorum"
     if any(other.summary and other.summary.ready for other in status.other_nodes):
         return "safe to stop this node: it cannot vote, and the others have quorum"
