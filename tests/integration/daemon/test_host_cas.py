@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 import shutil
 import ssl
 import subprocess
@@ -28,7 +29,12 @@ OTHERS = (
     "ssl/cert.pem",
 )
 UNSHARE = ("unshare", "--map-root-user", "--mount", "--propagation=private")
-MOUNT = 'mount --bind "$0" /etc && exec "$@"'
+# Conda's Python has CAs of its own, outside /etc.
+OWN = shlex.quote(ssl.get_default_verify_paths().openssl_cafile)
+MOUNT = (
+    f"if [ -f {OWN} ]; then mount --bind /dev/null {OWN}; fi"
+    ' && mount --bind "$0" /etc && exec "$@"'
+)
 EMPTY_BUCKET = (
     "<ListBucketResult><Name>backups</Name><KeyCount>0</KeyCount>"
     "<IsTruncated>false</IsTruncated></ListBucketResult>"
