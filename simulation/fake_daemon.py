@@ -112,6 +112,7 @@ def serving_report() -> Report:
             alarms=(),
         ),
         data="holds member 8e9e05c52164694d",
+        data_kind=DataKind.HOLDS,
         plan=PlanReport(
             kind="content",
             code=None,

@@ -134,6 +134,7 @@ class ReadsTests(ReadsCase):
                     "waits_for",
                 ],
                 "data": "holds member 8e9e05c52164694d",
+                "data_kind": "holds",
                 "plan": [
                     "cancels_recovery",
                     "code",

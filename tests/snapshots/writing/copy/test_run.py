@@ -287,7 +287,7 @@ class RetentionTests(Case):
             self.target.calls.clear()
             run = self.world.copy(source, prune=self.prune)
             self.assertEqual((run.problems, len(run.warnings)), ([], 2))
-            self.assertIn("first 900 snapshots", run.warnings[0].text)
+            self.assertIn("more than 900 snapshots", run.warnings[0].text)
             costs.append(len(source.calls + self.target.calls))
         self.assertEqual(costs[0], costs[1])
 
