@@ -251,8 +251,9 @@ def _needs_age(
     Whether a restore needs a cluster's heartbeat to be old: Note [The store's clock].
 
     An operator may replace a cluster that runs on these nodes, and is still writing.
-    But disks that are too old to start may be copies of those that it runs on. One
-    voter's being behind says nothing: the others write on after it stops to propose.
+    But disks that are too old to start may be copies of those that it runs on. It is
+    not enough that this node is behind, since the others write on after it has stopped.
+    They stop before they agree, so the end of their data is known before the commit.
     """
     order = situation.recovery.order
     if order is None or order.by is None or held_back(situation):
