@@ -214,8 +214,12 @@ class Status:
     :param cluster: the cluster's members, quorum and alarms.
     :param gossip: the gossip ring as this node sees it; None if it takes part in none.
     :param data: the state of the data directory, in a line.
-    :param data_kind: the same in a word, such as ``holds``, ``empty``, or ``lost`` if
-        etcd's data is gone or was set aside. None until the directory has been read.
+    :param data_kind: the state of the data directory, in a word. It is ``holds`` with a
+        member's data, ``empty`` if there never was any, and ``unborn`` if etcd has
+        written nothing. It is ``lost`` if the data is gone or was set aside, and
+        ``swapping`` while it is being set aside. It is ``missing`` if a disk may not be
+        mounted, and ``missed`` once e2d no longer waits for that. It is ``unreadable``
+        if e2d cannot read the contents. None on an agent, and before the first look.
     :param plan: what e2d does next, and why.
     :param loop: the health of e2d's control loop. The status is as old as its last
         successful turn.

@@ -254,6 +254,7 @@ def _needs_age(
     But disks that are too old to start may be copies of those that it runs on. It is
     not enough that this node is behind, since the others write on after it has stopped.
     They stop before they agree, so the end of their data is known before the commit.
+    A voter of 1.6 reports no end, and counts as current.
     """
     order = situation.recovery.order
     if order is None or order.by is None or held_back(situation):
