@@ -211,7 +211,10 @@ class KeyHistory:
     ) -> None:
         self.selection = selection
         self._values = values
-        self._database = scratch_database(_SCHEMA + key_writes.SCHEMA)
+        # Previous values are looked up in a past state, which has its own database.
+        self._database = scratch_database(
+            _SCHEMA + key_writes.SCHEMA, small_cache=values and every_key
+        )
         self.writes = (
             key_writes.KeyWrites(self._database, values) if every_key else None
         )

@@ -19,6 +19,7 @@ from e2d.support.files import NoRoom, require_room
 from e2d.support.machine.usage import COMMAND_BYTES, require_memory
 
 _CACHE_KIBIBYTES = 24 * 1024
+_SMALL_CACHE_KIBIBYTES = 4 * 1024
 
 _UNCHECKED_BYTES = 1024 * 1024
 """How much a command may store between two checks of the free space and memory."""
@@ -128,15 +129,17 @@ def scratch_file(size_bytes: int) -> BinaryIO:
     return tempfile.TemporaryFile(dir=scratch_directory())
 
 
-def scratch_database(schema: str) -> sqlite3.Connection:
+def scratch_database(schema: str, *, small_cache: bool = False) -> sqlite3.Connection:
     """
     Create a temporary SQLite database. Any thread may use it, one at a time.
 
+    :param small_cache: whether to leave most of a command's memory to another database.
     :raises UndoError: there is no memory for its cache.
     """
     require_memory(COMMAND_BYTES, UndoError)
     database = sqlite3.connect("", check_same_thread=False)
+    cache = _SMALL_CACHE_KIBIBYTES if small_cache else _CACHE_KIBIBYTES
     database.executescript(
-        f"PRAGMA journal_mode = OFF; PRAGMA cache_size = -{_CACHE_KIBIBYTES}; {schema}"
+        f"PRAGMA journal_mode = OFF; PRAGMA cache_size = -{cache}; {schema}"
     )
     return database
