@@ -220,7 +220,7 @@ class OldNodeTests(RestoreTestCase):
         asked = (("save", "--keep=7y"), ("keep", version, "--for=1d"))
         for words in asked:
             refused = command(new, "snapshot", *words, code=1)
-            self.assertRegex(refused.err, f"{old.name} .* e2d 1.6")
+            self.assertRegex(refused.err, f"e2d 1.6 .* {old.name},")
         self.assertEqual(len(list(self.store.glob("*/*/*.bookmark"))), 1)
         command(old, "snapshot", "verify")
         install(old)  # the command is new, and the daemon is not

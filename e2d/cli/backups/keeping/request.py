@@ -100,7 +100,7 @@ class KeepRequest:
             reason = "this node still runs it, or has no quorum; see "
             raise Failed(Advice(_NOT_KNOWN, reason, Command("e2d status")))
         if names:
-            raise _refusal(names, "is not known to have upgraded from")
+            raise _refusal(names, "e2d 1.6 may still run on")
 
     async def require_later_agents(self, client: IEtcdClient) -> None:
         """Refuse a keep while an agent runs that would prune it."""
@@ -113,7 +113,7 @@ class KeepRequest:
         live = (item for item in items if item.lease and item.key.startswith(AGENTS))
         agents = (Agent.decode(item.value) for item in live)
         if old := [agent.name for agent in agents if not knows_marks(agent.settings)]:
-            raise _refusal(tuple(old), "has a backup agent of")
+            raise _refusal(tuple(old), "a backup agent of e2d 1.6 runs for")
 
     async def require_free_name(
         self, store: ISnapshotStore, own: SnapshotName | None = None
@@ -127,13 +127,14 @@ class KeepRequest:
                 )
 
 
-def _refusal(names: tuple[str, ...], verb: str) -> Failed:
-    more = f" (like {len(names) - 1} more)" if len(names) > 1 else ""
+def _refusal(names: tuple[str, ...], finding: str) -> Failed:
+    from e2d.cluster.wording import list_names
+
     return Failed(
         Advice(
-            f"{printable(names[0])}{more} {verb} e2d 1.6, which would prune a kept"
-            " snapshot: upgrade or start it first, or copy a snapshot to another place"
-            " with ",
+            f"{finding} {list_names(map(printable, names))}, and would prune a kept"
+            " snapshot, so nothing was done: upgrade or start e2d there first, or copy"
+            " a snapshot to another place with ",
             Command("e2d snapshot copy VERSION --to URL"),
         )
     )
