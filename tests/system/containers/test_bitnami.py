@@ -181,7 +181,9 @@ class TotalLossTests(MoveTestCase):
         get = "kubectl exec {}-1 -- e2d etcdctl get /shop/old --print-value-only"
 
         self.lose_everything()
-        self.assertIn("generation 2", self.type(install + check))
+        self.assertIn("\nrestored ", self.type(install + check))
+        status = self.type("kubectl exec etcd-0 -- e2d status --full")
+        self.assertIn("generation 2", status)
         self.assertEqual(self.type(get.format("etcd")), "kept\n")
 
         self.lose_everything()
