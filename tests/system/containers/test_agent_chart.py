@@ -162,7 +162,8 @@ class WaysBackTests(AgentChartTestCase):
         must(run("cp", "-a", self.directory / "store", store))
         start, roll_out = INSTALL.splitlines()
         self.type(f"{start} --set config.recovery.requireSnapshot=true")
-        self.await_status("E2D-H23", ["etcd-0"])
+        # Its status also names the code while only another pod has halted.
+        self.await_status("NOT serving, halted (E2D-H23)", ["etcd-0"])
         [recover] = set(
             re.findall(r"`(e2d recover --gone .+?)`", self.status("etcd-0"))
         )
