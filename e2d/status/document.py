@@ -219,7 +219,8 @@ class Status:
         written nothing. It is ``lost`` if the data is gone or was set aside, and
         ``swapping`` while it is being set aside. It is ``missing`` if a disk may not be
         mounted, and ``missed`` once e2d no longer waits for that. It is ``unreadable``
-        if e2d cannot read the contents. None on an agent, and before the first look.
+        if e2d cannot read the contents. None on an agent, and until the directory has
+        been read.
     :param plan: what e2d does next, and why.
     :param loop: the health of e2d's control loop. The status is as old as its last
         successful turn.

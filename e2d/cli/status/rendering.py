@@ -300,6 +300,7 @@ def stop_text(status: Status) -> str:
 
 def _has_no_vote(status: Status) -> bool:
     if status.etcd.state in ("absent", "failed"):
+        # The enum of these words is in a module that would slow this command's start.
         return status.data_kind in ("empty", "lost")
     member = status.cluster.member
     return member is not None and member.role == "learner"

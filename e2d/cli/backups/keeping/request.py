@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from datetime import datetime, timedelta
 from math import ceil, inf
 from typing import TYPE_CHECKING
@@ -14,6 +15,7 @@ from e2d.advice import Advice, Command
 from e2d.cli.backups.options import local_time, years_as_days
 from e2d.cli.daemon.access import DaemonLocation, read_status
 from e2d.cli.terminal import Failed, Unreachable
+from e2d.cluster.wording import list_names
 from e2d.config.quantities import parse_duration
 from e2d.snapshots.reading.marks import FOREVER, NAME_PATTERN, Mark, marks_named
 from e2d.status.text import printable
@@ -100,7 +102,9 @@ class KeepRequest:
             reason = "this node still runs it, or has no quorum; see "
             raise Failed(Advice(_NOT_KNOWN, reason, Command("e2d status")))
         if names:
-            raise _refusal(names, "e2d 1.6 may still run on")
+            raise _refusal(
+                names, "e2d 1.6 may still run on", "upgrade or start e2d there"
+            )
 
     async def require_later_agents(self, client: IEtcdClient) -> None:
         """Refuse a keep while an agent runs that would prune it."""
@@ -113,7 +117,9 @@ class KeepRequest:
         live = (item for item in items if item.lease and item.key.startswith(AGENTS))
         agents = (Agent.decode(item.value) for item in live)
         if old := [agent.name for agent in agents if not knows_marks(agent.settings)]:
-            raise _refusal(tuple(old), "a backup agent of e2d 1.6 runs for")
+            raise _refusal(
+                old, "a backup agent of e2d 1.6 runs for", "upgrade the agents"
+            )
 
     async def require_free_name(
         self, store: ISnapshotStore, own: SnapshotName | None = None
@@ -127,14 +133,12 @@ class KeepRequest:
                 )
 
 
-def _refusal(names: tuple[str, ...], finding: str) -> Failed:
-    from e2d.cluster.wording import list_names
-
+def _refusal(names: Iterable[str], finding: str, remedy: str) -> Failed:
     return Failed(
         Advice(
             f"{finding} {list_names(map(printable, names))}, and would prune a kept"
-            " snapshot, so nothing was done: upgrade or start e2d there first, or copy"
-            " a snapshot to another place with ",
+            f" snapshot, so nothing was done: {remedy} first, or copy a snapshot to"
+            " another place with ",
             Command("e2d snapshot copy VERSION --to URL"),
         )
     )
