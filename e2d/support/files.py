@@ -269,6 +269,10 @@ def open_regular(path: str, flags: int) -> int:
     """
     try:
         descriptor = os.open(path, flags | os.O_NONBLOCK, 0o600)
+    except BlockingIOError:
+        # A file server, such as Samba or NFS, has a lease on this file. The kernel ends
+        # that within /proc/sys/fs/lease-break-time: "Leases" in fcntl(2).
+        descriptor = os.open(path, flags, 0o600)
     except OSError as error:
         if error.errno == errno.ENXIO:  # a socket, or a pipe that nobody reads: open(2)
             raise NotRegularFile(path) from None

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import fcntl
 import os
+import signal
 import stat
 from contextlib import chdir
 from pathlib import Path
@@ -53,6 +55,16 @@ class OpenRegularTests(SynchronousTestCase):
         link.symlink_to(__file__)
         with open(link, "rb", opener=open_regular) as file:
             self.assertEqual(file.read(), Path(__file__).read_bytes())
+
+    def test_lease(self) -> None:
+        """A file opens once a file server, such as Samba, has given up its lease."""
+        path = Path(self.mktemp())
+        path.write_bytes(b"backup")
+        held = self.enterContext(path.open("rb"))
+        before = signal.signal(signal.SIGIO, lambda *_: held.close())
+        self.addCleanup(signal.signal, signal.SIGIO, before)
+        fcntl.fcntl(held, fcntl.F_SETLEASE, fcntl.F_WRLCK)
+        self.assertEqual(read_file(str(path), 10), b"backup")
 
 
 class RoomTests(SynchronousTestCase):
