@@ -6,6 +6,7 @@ import fcntl
 import os
 import signal
 import stat
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import chdir
 from pathlib import Path
 
@@ -19,6 +20,7 @@ from e2d.support.files import (
     require_room_beside,
 )
 from tests.harness.machines.disks import mount_disk
+from tests.harness.watching import until
 
 
 class ReadFileTests(SynchronousTestCase):
@@ -60,11 +62,15 @@ class OpenRegularTests(SynchronousTestCase):
         """A file opens once a file server, such as Samba, has given up its lease."""
         path = Path(self.mktemp())
         path.write_bytes(b"backup")
-        held = self.enterContext(path.open("rb"))
-        before = signal.signal(signal.SIGIO, lambda *_: held.close())
-        self.addCleanup(signal.signal, signal.SIGIO, before)
-        fcntl.fcntl(held, fcntl.F_SETLEASE, fcntl.F_WRLCK)
-        self.assertEqual(read_file(str(path), 10), b"backup")
+        with ThreadPoolExecutor() as pool, path.open("rb") as held:
+            fcntl.fcntl(held, fcntl.F_SETSIG, signal.SIGURG)  # ignored by default
+            fcntl.fcntl(held, fcntl.F_SETLEASE, fcntl.F_WRLCK)
+            reading = pool.submit(read_file, str(path), 10)
+            until(
+                "the lease is recalled",
+                lambda: fcntl.fcntl(held, fcntl.F_GETLEASE) != fcntl.F_WRLCK,
+            )
+        self.assertEqual(reading.result(), b"backup")
 
 
 class RoomTests(SynchronousTestCase):
