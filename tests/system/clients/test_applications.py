@@ -44,7 +44,7 @@ class PageTests(SiteTestCase):
     def test_page(self) -> None:
         """Three empty machines get a primary and a replica."""
         site = self.open(Site(newest()))
-        reader = Reader(self, "patroni", slice(5))
+        reader = Reader(self, "patroni", slice(6))
         reader.blanks = site.blanks
         reader.type_next(site.shell())
         machines = [site.network.machine(number) for number in (15, 16, 17)]
@@ -53,11 +53,12 @@ class PageTests(SiteTestCase):
         shells = [site.shell(each, site.root / each.host) for each in machines]
         reader.type_next(*shells)
         reader.type_next(*shells)
+        reader.type_next(*shells[:2])  # each server also types it as its own user
         first, second = map(site.add_server, machines[:2])
         site.start_writer()
         reader.type_next(first.shell)
         site.await_primary()
-        reader.type_again(4, second.shell)
+        reader.type_again(5, second.shell)
         reader.type_next(second.shell)
         self.assertEqual(site.await_primary().value, first.host)
 
