@@ -43,6 +43,7 @@ class Load:
     def __init__(self, nodes: Sequence[Node]) -> None:
         self.nodes, self.stop = nodes, threading.Event()
         self.retried: list[str] = []
+        self._in_use: dict[int, ssl.SSLContext] = {}
         self.take_files()
 
     def take_files(self) -> None:
@@ -51,13 +52,21 @@ class Load:
         tls = ssl.create_default_context(cafile=pki / "ca.crt")
         tls.load_cert_chain(pki / "client.crt", pki / "client.key")
         self.tls = tls
+        # A request that a new leader has dropped can keep a client for seconds.
+        until("all clients have them", lambda: {*self._in_use.values()} <= {tls})
 
     def write(self, number: int) -> dict[str, str]:
         """Write until told to stop."""
+        try:
+            return self._write(number)
+        finally:
+            self._in_use.pop(number, None)
+
+    def _write(self, number: int) -> dict[str, str]:
         written: dict[str, str] = {}
         due = time.perf_counter()
         while not self.stop.is_set():
-            tls = self.tls
+            tls = self._in_use[number] = self.tls
             gateways = deque(Gateway(node.client, tls=tls) for node in self.nodes)
             gateways.rotate(number)
             while tls is self.tls and not self.stop.wait(due - time.perf_counter()):
