@@ -152,9 +152,8 @@ class AgentTests(AgentTestCase):
             until(
                 "a warning", lambda: self.put("a", "b") and slowness(agent), MINUTES, 3
             )
-            self.assertIn(
-                f"the disk of {member.name} is slow", agent.command("status", "--full")
-            )
+            unwrapped = " ".join(agent.command("status", "--full").split())
+            self.assertIn(f"the disk of {member.name} is slow", unwrapped)
             self.assertGreater(metric(agent, "e2d_etcd_sync_seconds"), 0.4)
         await_warnings([agent])
         until("both events", lambda: len(events_in(path)) == 2, MINUTES, 1)
