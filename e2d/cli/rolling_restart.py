@@ -223,9 +223,19 @@ async def follow_restarts(
     if not answer.new:
         click.echo(f"following the {kind.noun} that is under way", err=True)
     limit = kind.limit + daemon.disk_seconds
+    failures = Progress()
+    generations: set[int] = set()
+
+    def judge(status: Status) -> Status | Pending:
+        if status.recovery.generation is not None:
+            generations.add(status.recovery.generation)
+        if len(generations) > 1:  # an order holds only in its own
+            raise Failed(_new_generation(kind))
+        return _judge(kind, answer.order, failures, status)
+
     status = await poll_status(
         daemon,
-        partial(_judge, kind, answer.order, Progress()),
+        judge,
         news=partial(_news, kind, answer.order),
         every=POLL_SECONDS,
         limit=limit,
@@ -238,6 +248,17 @@ async def follow_restarts(
         reason = restart_reason(await _with_advice(daemon, status.restart))
         raise Failed(Advice(f"the {kind.noun} was given up: ", reason))
     return status
+
+
+def _new_generation(kind: Round) -> str:
+    return Advice(
+        f"the {kind.noun} has ended early, because the cluster has begun a new"
+        " generation of backups: see ",
+        Command("e2d status"),
+        ", and then run ",
+        kind.command,
+        " again",
+    )
 
 
 async def _with_advice(daemon: DaemonClient, ended: RestartReport) -> RestartReport:

@@ -114,6 +114,15 @@ class FollowTests(SynchronousTestCase):
         self.show(status("ended"))
         self.assertIn('given up: the key /.e2d/restart says "why"', self.failure())
 
+    def test_new_generation(self) -> None:
+        """A new generation has no order, so the command does not wait for it."""
+        seen = status("running")
+        for generation in (1, None, 1, 2):  # it is unknown while etcd is down
+            self.assertNoResult(self.command)
+            recovery = evolve(seen.recovery, generation=generation)
+            self.show(evolve(seen, restart=None, recovery=recovery))
+        self.assertRegex(self.failure(), "new generation.*`e2d restart --rolling`")
+
     def test_advice(self) -> None:
         """The command waits for the advice of the node that gave the order up."""
         self.show(status("ended", reason="run `rm -r x`"))

@@ -31,7 +31,9 @@ class WithdrawalTests(RestoreTestCase):
     def nodes(self) -> Iterator[Node]:
         """A node that serves, for each line."""
         for line in lines():
-            node = self.backed_up(line, requiredClusterSize=1, discovery=None).add("n1")
+            # With a snapshot each second, one would often end as etcd restarts.
+            keys = {"snapshot": {"file": self.directory()["file"]}, "discovery": None}
+            node = self.backed_up(line, requiredClusterSize=1, **keys).add("n1")
             give_ca([node])
             for name in ("shop", "other"):
                 certs(node, "generate", "client", "--client-cn=shop", "--out-dir", name)
