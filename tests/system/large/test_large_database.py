@@ -263,6 +263,12 @@ class LargeTests(RestoreTestCase):
     def defragment(self) -> None:
         """Each member is stopped for it, and keeps its membership."""
         before = [each.identity() for each in self.nodes]
+        # A new member causes a snapshot, and its hash stalls the member that gives it.
+        self.large.await_looks(3, *self.nodes)
+        wait(
+            "no snapshot is being taken",
+            lambda: not any(backups(each)["taking"] for each in self.nodes),
+        )
         self.large.await_looks(3, *self.nodes)
         self.command(self.nodes[0], "defrag", "--yes")
         self.assertEqual([each.identity() for each in self.nodes], before)
