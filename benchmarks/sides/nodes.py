@@ -133,6 +133,8 @@ def load(node: Daemon, *options: str) -> list[str]:
 def tls_context(directory: Path) -> ssl.SSLContext:
     """A client's context, with the certificates in a directory."""
     context = ssl.create_default_context(cafile=directory / "ca.crt")
+    # etcd takes certificates without an authority key identifier, as the agent's are.
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     context.load_cert_chain(directory / "client.crt", directory / "client.key")
     return context
 
