@@ -23,6 +23,7 @@ from recovery import E2D
 from start import PUT
 
 from e2d.cli.init import files, settings
+from simulation.certificates import trusting
 from tests.harness.etcd.etcds import EtcdLine, Etcds
 from tests.harness.nodes.agents import Agent
 from tests.harness.nodes.daemon import Daemon
@@ -132,9 +133,7 @@ def load(node: Daemon, *options: str) -> list[str]:
 @cache
 def tls_context(directory: Path) -> ssl.SSLContext:
     """A client's context, with the certificates in a directory."""
-    context = ssl.create_default_context(cafile=directory / "ca.crt")
-    # etcd takes certificates without an authority key identifier, as the agent's are.
-    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+    context = trusting(directory / "ca.crt")
     context.load_cert_chain(directory / "client.crt", directory / "client.key")
     return context
 
